@@ -17,13 +17,13 @@ use crate::membership::Membership;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AddressForm {
-    /// Any text of 1 to 4,096 bytes without control characters. Members may share an address, because the
-    /// transport may find them by their ids.
+    /// Any text of 1 to 4,096 bytes without control characters. Members may share an address,
+    /// because the transport may find them by their ids.
     #[default]
     Opaque,
-    /// `HOST:PORT`, at most 255 bytes, with an IPv6 host in brackets. The [host](AddressHost) is an IP address or a DNS
-    /// name, and not a wildcard such as `0.0.0.0`. Each member has its own address. Names are not resolved, so two
-    /// names of one host count as different.
+    /// `HOST:PORT`, at most 255 bytes, with an IPv6 host in brackets. The [host](AddressHost) is an
+    /// IP address or a DNS name, and not a wildcard such as `0.0.0.0`. Each member has its own
+    /// address. Names are not resolved, so two names of one host count as different.
     HostPort,
 }
 
@@ -63,7 +63,8 @@ impl AddressForm {
     /// have in `current`.
     ///
     /// # Errors
-    /// [`AddressError`] for the first address that is malformed, or is the address of a different member.
+    /// [`AddressError`] for the first address that is malformed, or is the address of a different
+    /// member.
     pub fn check_members(
         self,
         next: &Membership,

@@ -99,8 +99,8 @@ pub enum ChangeError {
         /// The address that the change would give it.
         address: String,
     },
-    /// The voters that are running would not form a quorum of the new membership. A voter that is removed and
-    /// added in one change counts only after the change is committed.
+    /// The voters that are running would not form a quorum of the new membership. A voter that is
+    /// removed and added in one change counts only after the change is committed.
     #[error(
         "the group could not commit after this change, because these voters would be down or not counted yet: {}; \
          start them or remove them first, or add a voter first",
@@ -283,8 +283,9 @@ impl MembershipChange {
         self.steps.iter().any(removes)
     }
 
-    /// The members of `current` that this change moves to an address at which the leader has not reached them, with that address.
-    /// A member that the change removes and adds again is a new one.
+    /// The members of `current` that this change moves to an address at which the leader has not
+    /// reached them, with that address. A member that the change removes and adds again is a new
+    /// one.
     pub(crate) fn unchecked_moves<'a>(
         &'a self,
         current: &Membership,

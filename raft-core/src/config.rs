@@ -19,13 +19,13 @@ use crate::units::{automatic_duration, duration, optional_duration, size};
 ///
 /// All members of a group should run with the same timings.
 ///
-/// In a configuration file every field is a key of its name, and may be omitted. Durations are written as
-/// `"300ms"` and sizes as `"16MiB"`; unknown keys are rejected.
+/// In a configuration file every field is a key of its name, and may be omitted. Durations are
+/// written as `"300ms"` and sizes as `"16MiB"`; unknown keys are rejected.
 ///
 /// # While the node runs
 ///
-/// [`Node::set_config`](crate::node::Node::set_config) changes the settings of a running node. These are the
-/// exceptions, and the changes that do not take full effect at once:
+/// [`Node::set_config`](crate::node::Node::set_config) changes the settings of a running node.
+/// These are the exceptions, and the changes that do not take full effect at once:
 ///
 /// | setting | while the node runs |
 /// |---|---|
@@ -36,8 +36,8 @@ use crate::units::{automatic_duration, duration, optional_duration, size};
 /// | [`in_flight_bytes_max`](Self::in_flight_bytes_max) | the queue for received entries grows with it, and shrinks only at the next start |
 /// | [`trailing_entries`](Self::trailing_entries), [`trailing_bytes`](Self::trailing_bytes), [`catch_up_bytes`](Self::catch_up_bytes), [`snapshots_retained`](Self::snapshots_retained) | from the next snapshot on |
 ///
-/// Other limits take effect at once. If more is in use than a new limit allows, nothing is dropped, and nothing
-/// more is accepted until there is room.
+/// Other limits take effect at once. If more is in use than a new limit allows, nothing is dropped,
+/// and nothing more is accepted until there is room.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -54,8 +54,9 @@ pub struct Config {
     /// one and two election timeouts. A leader steps down if it has not heard from a quorum for one
     /// election timeout. Default 300 ms: well above a slow fsync, well below what a person notices.
     ///
-    /// With [`Config::lease_reads`] it must be the same on all members, and changed only while all of them
-    /// are stopped: a leader's lease relies on the other members waiting as long as it does itself.
+    /// With [`Config::lease_reads`] it must be the same on all members, and changed only while all
+    /// of them are stopped: a leader's lease relies on the other members waiting as long as it does
+    /// itself.
     #[serde(with = "duration")]
     pub election_timeout: Duration,
     /// A leader steps down if a write has waited this long for its own disk to finish an fsync, or
@@ -67,22 +68,25 @@ pub struct Config {
     /// longer.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
-    /// Whether a leader whose disk is steadily much slower than those of a quorum of followers transfers its
-    /// leadership to one of them. Default on. A leader with a stalled disk steps down either way.
+    /// Whether a leader whose disk is steadily much slower than those of a quorum of followers
+    /// transfers its leadership to one of them. Default on. A leader with a stalled disk steps down
+    /// either way.
     pub slow_disk_handover: bool,
     /// Runs the fsyncs of entries and votes on the event loop, and lets each block the loop for at
     /// most this long. This lowers latency: one thread receives, stores and acknowledges an entry,
     /// which saves two thread switches on each node. Durability is the same.
     ///
-    /// Heartbeats, votes and reads may wait for the fsync in progress and for the next one. If an fsync takes longer, another
-    /// thread runs the event loop until an fsync is fast again. So a disk that hangs is still noticed. At most a fifth of
-    /// [`Config::heartbeat_interval`]. Zero turns it off, as does `"off"` in a file.
+    /// Heartbeats, votes and reads may wait for the fsync in progress and for the next one. If an
+    /// fsync takes longer, another thread runs the event loop until an fsync is fast again. So a
+    /// disk that hangs is still noticed. At most a fifth of [`Config::heartbeat_interval`]. Zero
+    /// turns it off, as does `"off"` in a file.
     ///
-    /// Default `None`, or `"auto"` in a file: it is on with up to 5 ms while the node has a single writer and no readers, and its
-    /// fsyncs take less than 1 ms. With more callers it would cost throughput.
+    /// Default `None`, or `"auto"` in a file: it is on with up to 5 ms while the node has a single
+    /// writer and no readers, and its fsyncs take less than 1 ms. With more callers it would cost
+    /// throughput.
     ///
-    /// Has no effect on a node that runs on a [runtime of the application](crate::node::NodeBuilder::runtime), or whose
-    /// stores never block.
+    /// Has no effect on a node that runs on a [runtime of the
+    /// application](crate::node::NodeBuilder::runtime), or whose stores never block.
     #[serde(with = "automatic_duration", skip_serializing_if = "Option::is_none")]
     pub blocking_sync_timeout: Option<Duration>,
     /// How long a node's thread spins before it sleeps, when it has just answered callers on other
@@ -112,20 +116,21 @@ pub struct Config {
     /// The largest command, in bytes. Default 16 MiB. Larger proposals are rejected.
     #[serde(with = "size")]
     pub entry_bytes_max: usize,
-    /// The size up to which entries are put into one append message, in bytes. A message always carries at
-    /// least one entry. Default 1 MiB.
+    /// The size up to which entries are put into one append message, in bytes. A message always
+    /// carries at least one entry. Default 1 MiB.
     #[serde(with = "size")]
     #[doc(alias = "max_size_per_msg")]
     pub append_bytes_max: usize,
     /// The largest number of unacknowledged append messages to one follower. Default 64.
     #[doc(alias = "max_inflight_msgs")]
     pub in_flight_messages_max: usize,
-    /// The largest size of unacknowledged append messages to one follower, in bytes. Default 16 MiB.
+    /// The largest size of unacknowledged append messages to one follower, in bytes. Default 16
+    /// MiB.
     #[serde(with = "size")]
     pub in_flight_bytes_max: usize,
-    /// Backpressure: a leader rejects proposals while the entries that it has not yet committed and applied take this
-    /// many bytes. This bound covers slow followers, a slow disk and a slow state machine alike. Default 64
-    /// MiB.
+    /// Backpressure: a leader rejects proposals while the entries that it has not yet committed and
+    /// applied take this many bytes. This bound covers slow followers, a slow disk and a slow state
+    /// machine alike. Default 64 MiB.
     #[serde(with = "size")]
     #[doc(alias("backpressure", "max_uncommitted_size"))]
     pub unapplied_bytes_max: usize,
@@ -136,21 +141,23 @@ pub struct Config {
     /// applied, in bytes. Default 8 MiB.
     #[serde(with = "size")]
     pub applying_bytes_max: usize,
-    /// The largest number of read barriers that wait at once. Default 65,536. Further ones are rejected as
-    /// overload.
+    /// The largest number of read barriers that wait at once. Default 65,536. Further ones are
+    /// rejected as overload.
     pub reads_max: usize,
     /// A snapshot is taken when this many entries were applied since the last one.
     ///
-    /// The default, 99,999, is only a minimum: the node also waits until its log has grown by 60 to 100 % of the size of
-    /// its last snapshot. So the work for snapshots is proportional to the bytes logged. Every other value is exact.
-    /// A configuration file may write the default as `"auto"`.
+    /// The default, 99,999, is only a minimum: the node also waits until its log has grown by 60 to
+    /// 100 % of the size of its last snapshot. So the work for snapshots is proportional to the
+    /// bytes logged. Every other value is exact. A configuration file may write the default as
+    /// `"auto"`.
     #[serde(deserialize_with = "threshold::deserialize_entries")]
     #[doc(alias("SnapshotThreshold", "snapshot_policy"))]
     pub snapshot_entries: u64,
-    /// A snapshot is also taken when entries of this many bytes were applied since the last one. Default
-    /// 255 MiB, which is only a minimum, like the default of [`Config::snapshot_entries`]. Every other value is exact:
-    /// together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] it bounds the log on disk, and with it
-    /// the time that a start takes. A configuration file may write the default as `"auto"`.
+    /// A snapshot is also taken when entries of this many bytes were applied since the last one.
+    /// Default 255 MiB, which is only a minimum, like the default of [`Config::snapshot_entries`].
+    /// Every other value is exact: together with [`Config::trailing_bytes`] and
+    /// [`Config::snapshots_retained`] it bounds the log on disk, and with it the time that a start
+    /// takes. A configuration file may write the default as `"auto"`.
     #[serde(
         serialize_with = "size::serialize",
         deserialize_with = "threshold::deserialize_bytes"
@@ -175,8 +182,8 @@ pub struct Config {
     /// applied the first entry after its last snapshot. So a quiet group has a snapshot too, and a
     /// restart does not apply old entries again. An idle group takes none.
     ///
-    /// Default off: the two limits above bound the log and the restart, and the members of a group, which
-    /// apply at the same time, would all write their snapshots at the same time.
+    /// Default off: the two limits above bound the log and the restart, and the members of a group,
+    /// which apply at the same time, would all write their snapshots at the same time.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub snapshot_interval: Option<Duration>,
     /// The number of entries that stay in the log although a snapshot covers them, so that a
@@ -188,12 +195,12 @@ pub struct Config {
     /// bytes. Default 64 MiB.
     #[serde(with = "size")]
     pub trailing_bytes: u64,
-    /// The largest size of the entries that a leader keeps behind a snapshot for members that are catching
-    /// up, in bytes. Default 512 MiB.
+    /// The largest size of the entries that a leader keeps behind a snapshot for members that are
+    /// catching up, in bytes. Default 512 MiB.
     ///
-    /// This bound replaces [`Config::trailing_bytes`] while a member that answers is receiving a snapshot,
-    /// or is catching up after one: with a shorter log it would need snapshot after snapshot. A member that
-    /// lags further behind gets another snapshot.
+    /// This bound replaces [`Config::trailing_bytes`] while a member that answers is receiving a
+    /// snapshot, or is catching up after one: with a shorter log it would need snapshot after
+    /// snapshot. A member that lags further behind gets another snapshot.
     #[serde(with = "size")]
     pub catch_up_bytes: u64,
     /// The number of snapshots kept. Default 2: the newest, and the one before it in case the

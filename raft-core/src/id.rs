@@ -51,8 +51,8 @@ pub struct FoundingId(u64);
 /// there was none. Nodes of different epochs reject each other, which keeps members from before the
 /// recovery out of the group.
 ///
-/// The number is the [first term](RecoveryEpoch::first_term) of the recovered group. It is chosen at random
-/// above all earlier terms, so that two independent recoveries of one group differ.
+/// The number is the [first term](RecoveryEpoch::first_term) of the recovered group. It is chosen
+/// at random above all earlier terms, so that two independent recoveries of one group differ.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -169,8 +169,8 @@ impl fmt::Display for ClusterId {
 }
 
 impl RecoveryEpoch {
-    /// The term of the first entry after the recovery. Every entry of an earlier term was appended before
-    /// it.
+    /// The term of the first entry after the recovery. Every entry of an earlier term was appended
+    /// before it.
     pub const fn first_term(self) -> Term {
         Term(self.0)
     }
@@ -238,15 +238,16 @@ impl LogId {
         self.index.distance_from(other.index) > UNCOMMITTED_MAX
     }
 
-    /// Whether a log that ends with this entry is at least as up-to-date as one that ends with `other`. This differs
-    /// from the order of the type only after a jump, which can lower a log's last term (`consensus/snapshot/jump.rs`).
+    /// Whether a log that ends with this entry is at least as up-to-date as one that ends with
+    /// `other`. This differs from the order of the type only after a jump, which can lower a log's
+    /// last term (`consensus/snapshot/jump.rs`).
     pub(crate) fn covers(self, other: Self) -> bool {
         self.is_far_ahead_of(other) || (self >= other && !other.is_far_ahead_of(self))
     }
 }
 
-/// No log has this many uncommitted entries: their checksums and sizes alone would take 16 GiB of memory. A jump
-/// skips at least twice as many indexes, so this is part of the format.
+/// No log has this many uncommitted entries: their checksums and sizes alone would take 16 GiB of
+/// memory. A jump skips at least twice as many indexes, so this is part of the format.
 pub(crate) const UNCOMMITTED_MAX: u64 = 1 << 31;
 
 impl fmt::Display for LogId {

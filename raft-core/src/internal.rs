@@ -1,7 +1,8 @@
 //! Items that the project's other crates need, and that are not public API. There is one module for
 //! each purpose.
 //!
-//! Only those crates of the same version may use this module. Anything in it may change in any release.
+//! Only those crates of the same version may use this module. Anything in it may change in any
+//! release.
 
 pub mod batches;
 pub mod calls;

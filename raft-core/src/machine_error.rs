@@ -30,7 +30,8 @@ struct Unloadable {
     cause: String,
 }
 
-/// Marks the error of a machine whose program is too old for an entry, however often it is wrapped afterwards.
+/// Marks the error of a machine whose program is too old for an entry, however often it is wrapped
+/// afterwards.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 struct NotUnderstood {
@@ -46,8 +47,9 @@ impl StateMachineError {
         Self(cause.into())
     }
 
-    /// Reports that this member's copy of the state is corrupt, so that it is repaired from the other members. Do not
-    /// use it for an invalid command or backup, which every member would report.
+    /// Reports that this member's copy of the state is corrupt, so that it is repaired from the
+    /// other members. Do not use it for an invalid command or backup, which every member would
+    /// report.
     ///
     /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage). A
     /// service or a host then repairs it: it keeps the log and the vote, waits until it has a
@@ -72,8 +74,9 @@ impl StateMachineError {
     /// nothing more happens. In that case fix the cause, for example by rebuilding an index, and
     /// run `raftctl verify`. The fault ends when the members agree, or with a restore or a restart.
     ///
-    /// Without `self_repair`, or on a bare `Node`, stop the node and move the database or its whole `StateDirectory` aside. The node then
-    /// rebuilds the state from its snapshot and log. With placeholders or checkpoints, it needs the leader or a backup for that.
+    /// Without `self_repair`, or on a bare `Node`, stop the node and move the database or its whole
+    /// `StateDirectory` aside. The node then rebuilds the state from its snapshot and log. With
+    /// placeholders or checkpoints, it needs the leader or a backup for that.
     pub fn corrupt(
         cause: impl Into<Box<dyn Error + Send + Sync>>,
         paths: impl IntoIterator<Item = impl Into<PathBuf>>,
@@ -85,11 +88,13 @@ impl StateMachineError {
     }
 
     /// Reports that the machine cannot read the snapshot that it writes. Return it from the
-    /// [`SnapshotView`](crate::SnapshotView) without wrapping it. The first 1,000 characters of `cause` are kept.
+    /// [`SnapshotView`](crate::SnapshotView) without wrapping it. The first 1,000 characters of
+    /// `cause` are kept.
     ///
-    /// As after any error of a view, the node discards the snapshot, keeps its log and continues. This one is a bug of the
-    /// program, so it also stays in [`Status::unloadable_snapshot`](crate::node::Status::unloadable_snapshot) and in the
-    /// health verdict until a snapshot succeeds.
+    /// As after any error of a view, the node discards the snapshot, keeps its log and continues.
+    /// This one is a bug of the program, so it also stays in
+    /// [`Status::unloadable_snapshot`](crate::node::Status::unloadable_snapshot) and in the health
+    /// verdict until a snapshot succeeds.
     pub fn unloadable(cause: impl fmt::Display) -> Self {
         let cause = cause.to_string().chars().take(CAUSE_CHARS_MAX).collect();
         Self::new(Unloadable { cause })
@@ -124,7 +129,8 @@ pub fn corrupt_paths(error: &dyn Error) -> Option<&[PathBuf]> {
 /// for this program. `cause` names it, and says what the program lacks. The failed call must leave
 /// no durable effect.
 ///
-/// Under a service the replica waits for an upgrade, and never calls its machine again. Any other node stops.
+/// Under a service the replica waits for an upgrade, and never calls its machine again. Any other
+/// node stops.
 #[cold]
 pub fn not_understood(cause: impl fmt::Display) -> StateMachineError {
     let cause = cause.to_string().chars().take(CAUSE_CHARS_MAX).collect();

@@ -40,7 +40,8 @@ pub struct Goal {
 /// The group's record of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// The address where its transport listens, in the form that the transport understands (`host:port`).
+    /// The address where its transport listens, in the form that the transport understands
+    /// (`host:port`).
     pub address: String,
     /// How strongly it is preferred as leader.
     pub priority: Priority,
@@ -238,8 +239,8 @@ impl Membership {
         voters.filter(|voter| self.incarnation(*voter).is_none())
     }
 
-    /// The same group, with these incarnations of its voters recorded. For tests, and for tools that know
-    /// the incarnations: a running group records them by itself.
+    /// The same group, with these incarnations of its voters recorded. For tests, and for tools
+    /// that know the incarnations: a running group records them by itself.
     #[must_use]
     pub fn with_incarnations<N, L>(&self, incarnations: impl IntoIterator<Item = (N, L)>) -> Self
     where
@@ -275,8 +276,8 @@ impl Membership {
         self
     }
 
-    /// Whether no incarnation is recorded yet. This is so for the membership with which a group is bootstrapped or
-    /// recovered.
+    /// Whether no incarnation is recorded yet. This is so for the membership with which a group is
+    /// bootstrapped or recovered.
     #[doc(alias = "is_bootstrapping")]
     pub fn is_founding(&self) -> bool {
         let mut members = self.members.values();
@@ -347,8 +348,8 @@ impl Membership {
         }
     }
 
-    /// A step that changes nothing but the goal: the new goal is `end`, or the goal of `end` if that has
-    /// one.
+    /// A step that changes nothing but the goal: the new goal is `end`, or the goal of `end` if
+    /// that has one.
     pub(crate) fn announcing(&self, end: Self) -> Self {
         let goal = end.goal.unwrap_or(Goal {
             voters: end.voters,
@@ -373,8 +374,8 @@ impl Membership {
         next
     }
 
-    /// All members on the way to `goal`. A voter that is to lose its vote keeps it until then, together
-    /// with its recorded incarnation.
+    /// All members on the way to `goal`. A voter that is to lose its vote keeps it until then,
+    /// together with its recorded incarnation.
     fn members_toward(&self, goal: &Goal) -> BTreeMap<NodeId, Member> {
         let mut members = self.members.clone();
         for (id, member) in &goal.members {
@@ -539,7 +540,8 @@ fn record(members: &mut BTreeMap<NodeId, Member>, node: NodeId, incarnation: Inc
     }
 }
 
-/// Checks that there is a voter, that every voter is a member, and that every member has an address.
+/// Checks that there is a voter, that every voter is a member, and that every member has an
+/// address.
 fn check<'a>(
     mut everyone: impl Iterator<Item = &'a NodeId>,
     voters: &BTreeSet<NodeId>,
@@ -598,7 +600,8 @@ fn list<'a>(ids: impl Iterator<Item = &'a NodeId>) -> String {
     ids.join(",")
 }
 
-/// The alternate form, `{:#}`, also names the voters that have no vote yet, and the priorities that differ from the default.
+/// The alternate form, `{:#}`, also names the voters that have no vote yet, and the priorities that
+/// differ from the default.
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let learners = self.members.keys().filter(|id| !self.is_voter(**id));

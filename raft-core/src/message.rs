@@ -32,8 +32,8 @@ pub struct Message {
     pub body: Body,
 }
 
-/// Counts a leader's rounds of heartbeats. A reply to round `n` was sent after the round began, so it
-/// confirms the leadership for every read that was asked before the round (thesis §6.4).
+/// Counts a leader's rounds of heartbeats. A reply to round `n` was sent after the round began, so
+/// it confirms the leadership for every read that was asked before the round (thesis §6.4).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
@@ -95,8 +95,8 @@ pub struct Acknowledged {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(alias = "RPC")]
 pub enum Body {
-    /// Asks whether the receiver would vote for the sender in this term. Changes nothing at the receiver
-    /// (thesis §9.6).
+    /// Asks whether the receiver would vote for the sender in this term. Changes nothing at the
+    /// receiver (thesis §9.6).
     PreVote {
         /// The candidate's last entry.
         last: LogId,
@@ -113,8 +113,8 @@ pub enum Body {
         /// Whether the request was for a transfer. Such a grant does not count in any other
         /// election.
         transfer: bool,
-        /// Set if the candidate was removed from the group: the committed entry whose membership does not
-        /// contain it.
+        /// Set if the candidate was removed from the group: the committed entry whose membership
+        /// does not contain it.
         removed: Option<LogId>,
     },
     /// RequestVote: asks for a vote in this term (thesis §3.4).
@@ -122,8 +122,8 @@ pub enum Body {
     Vote {
         /// The candidate's last entry.
         last: LogId,
-        /// The leader itself asked for this election, so the receiver votes although it hears that leader
-        /// (thesis §4.2.3).
+        /// The leader itself asked for this election, so the receiver votes although it hears that
+        /// leader (thesis §4.2.3).
         transfer: bool,
     },
     /// The answer to [`Body::Vote`].
@@ -150,8 +150,8 @@ pub enum Body {
     AppendRejected {
         /// The index of `previous` in the rejected message.
         previous: LogIndex,
-        /// The last entry at which the logs may agree: the receiver's last entry that is neither after
-        /// `previous.index` nor of a greater term than `previous.term`.
+        /// The last entry at which the logs may agree: the receiver's last entry that is neither
+        /// after `previous.index` nor of a greater term than `previous.term`.
         hint: LogId,
     },
     /// Tells a follower that the leader is alive. It is separate from [`Body::Append`], so that it
@@ -159,11 +159,12 @@ pub enum Body {
     Heartbeat {
         /// The round.
         round: Round,
-        /// An entry through which everything is committed. Usually the last such entry; a receiver that
-        /// waits for an earlier one is sent that one. The receiver commits through it only if its log holds
-        /// this very entry.
+        /// An entry through which everything is committed. Usually the last such entry; a receiver
+        /// that waits for an earlier one is sent that one. The receiver commits through it only if
+        /// its log holds this very entry.
         commit: ChainLink,
-        /// The entries that the receiver has acknowledged to this leader, as far as the leader knows.
+        /// The entries that the receiver has acknowledged to this leader, as far as the leader
+        /// knows.
         acknowledged: Option<Acknowledged>,
     },
     /// The answer to [`Body::Heartbeat`]. Promises nothing about the disk.
@@ -173,8 +174,8 @@ pub enum Body {
         /// The last index that the sender has received in this term and found to match the leader's
         /// log, durable or not. It shows the leader that entries arrive, however slow the disk is.
         verified: LogIndex,
-        /// Whether the sender could take over the leadership: it has a vote, its disk is working, it
-        /// restores no snapshot, and it has applied all but the latest committed entries.
+        /// Whether the sender could take over the leadership: it has a vote, its disk is working,
+        /// it restores no snapshot, and it has applied all but the latest committed entries.
         may_lead: bool,
         /// Set if the sender's stores were rebuilt after corruption, and the membership still
         /// records its former incarnation as the voter. Names that incarnation.
@@ -190,8 +191,8 @@ pub enum Body {
     },
     /// A snapshot was installed durably. The log continues after it.
     SnapshotInstalled {
-        /// The last entry that the snapshot contains, or the receiver's commit index if that is already
-        /// greater.
+        /// The last entry that the snapshot contains, or the receiver's commit index if that is
+        /// already greater.
         through: LogIndex,
     },
     /// Become leader without waiting for the election timeout (thesis §3.10).
@@ -223,8 +224,8 @@ pub enum Body {
         /// The commands, at least one.
         commands: Vec<Proposal>,
     },
-    /// The answer to [`Body::Propose`]: the first `count` commands are in the log, in the message's term.
-    /// They may not be durable yet.
+    /// The answer to [`Body::Propose`]: the first `count` commands are in the log, in the message's
+    /// term. They may not be durable yet.
     ProposeReply {
         /// The commands that this answers.
         forward: ForwardId,
@@ -240,8 +241,8 @@ pub enum Body {
     PrepareToLead,
     /// The answer to [`Body::PrepareToLead`]: a majority hears the sender and would follow it.
     ReadyToLead,
-    /// The sender's state machine has applied commands that the receiver had forwarded to it. Valid in
-    /// every term, because applied commands are committed.
+    /// The sender's state machine has applied commands that the receiver had forwarded to it. Valid
+    /// in every term, because applied commands are committed.
     Responses {
         /// The entries of the commands, each with the state machine's response.
         responses: Vec<(LogId, Bytes)>,
@@ -260,8 +261,8 @@ impl Body {
     /// Whether the message travels on the lane for heartbeats and votes. No large message may use
     /// that lane, because it could delay a heartbeat and cause an election.
     ///
-    /// An append without entries is small, and still travels on the lane for entries: it asks how many of
-    /// them have arrived, and must not overtake them.
+    /// An append without entries is small, and still travels on the lane for entries: it asks how
+    /// many of them have arrived, and must not overtake them.
     pub fn is_control(&self) -> bool {
         match self {
             Self::Append { .. } | Self::Propose { .. } => false,

@@ -1,9 +1,10 @@
 //! The log entries of a restore, which replaces the state of a running group by a backup. The
 //! backup goes through the log, so that every member switches to it at the same entry.
 //!
-//! A restore is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an end.
-//! No state machine changes before the end is applied. [`Gathering`](crate::consensus::Gathering) decides
-//! whether a restore is complete, on every member alike. All numbers are little-endian:
+//! A restore is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an
+//! end. No state machine changes before the end is applied.
+//! [`Gathering`](crate::consensus::Gathering) decides whether a restore is complete, on every
+//! member alike. All numbers are little-endian:
 //!
 //! | part | bytes |
 //! |---|---|
@@ -46,8 +47,8 @@ pub enum Restoration {
     End {
         /// The entry that began the restore.
         begin: LogIndex,
-        /// The group's time in the backup. The group's time continues from there, unless it is later
-        /// already.
+        /// The group's time in the backup. The group's time continues from there, unless it is
+        /// later already.
         time: ClusterTime,
     },
     /// Cancels the restore.
@@ -87,8 +88,8 @@ const JUMP: u8 = 4;
 
 /// The largest index of an imported snapshot.
 pub(crate) const IMPORT_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
-/// No log reaches this index, so a backup that claims a later one is corrupt. From the largest import it takes a million
-/// jumps, or a million entries a second for a century.
+/// No log reaches this index, so a backup that claims a later one is corrupt. From the largest
+/// import it takes a million jumps, or a million entries a second for a century.
 pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 52);
 
 /// The size of a chunk without its data, in bytes.

@@ -45,16 +45,17 @@ pub use crate::machine_error::StateMachineError;
 /// A deterministic state machine. Every member applies the same commands to it in the same order
 /// (thesis §2.1).
 ///
-/// **Thread.** One thread at a time calls the machine, and not always the same one. Calls may block if
-/// [`StateMachine::may_block`] returns true.
+/// **Thread.** One thread at a time calls the machine, and not always the same one. Calls may block
+/// if [`StateMachine::may_block`] returns true.
 ///
-/// **Determinism.** The effect of a command depends only on the machine's state, the command, its entry's
-/// id and its time. The machine uses no clock, no randomness and no iteration over hashed maps.
+/// **Determinism.** The effect of a command depends only on the machine's state, the command, its
+/// entry's id and its time. The machine uses no clock, no randomness and no iteration over hashed
+/// maps.
 ///
-/// **Side effects.** Every member applies every command, and a machine that keeps nothing on disk applies
-/// the commands after its snapshot again when it starts. So `apply` is the wrong place for an effect that must
-/// happen once, such as an email or a payment. Let the proposer cause it when it has the response, or a
-/// process that reads the machine's state.
+/// **Side effects.** Every member applies every command, and a machine that keeps nothing on disk
+/// applies the commands after its snapshot again when it starts. So `apply` is the wrong place for
+/// an effect that must happen once, such as an email or a payment. Let the proposer cause it when
+/// it has the response, or a process that reads the machine's state.
 ///
 /// **Wrappers.** A machine that wraps an inner machine should forward every method, because a
 /// default hides what the inner machine does. A method that a later release adds has a default with
@@ -78,12 +79,14 @@ pub trait StateMachine: Send + 'static {
     /// full snapshot.
     ///
     /// # Errors
-    /// [`StateMachineError`] stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
+    /// [`StateMachineError`] stops the node. To continue without a snapshot, return
+    /// [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError>;
 
-    /// As [`StateMachine::snapshot`], when the node only wants to purge its log. A machine on disk can make its
-    /// state durable here and return [`SnapshotView::placeholder`], so that no byte of it is written again. The node
-    /// then calls `snapshot` only when a member or a backup needs the state.
+    /// As [`StateMachine::snapshot`], when the node only wants to purge its log. A machine on disk
+    /// can make its state durable here and return [`SnapshotView::placeholder`], so that no byte of
+    /// it is written again. The node then calls `snapshot` only when a member or a backup needs the
+    /// state.
     ///
     /// # Errors
     /// [`StateMachineError`] stops the node.
@@ -95,22 +98,23 @@ pub trait StateMachine: Send + 'static {
     /// Returns a point-in-time view of the state after the last applied command, for computing its
     /// digest. The members [compare digests](crate::node::Node::verify) to detect divergence.
     ///
-    /// `None`, the default, if the machine has no digest. Keep this cheap: another thread computes the digest while the
-    /// machine continues.
+    /// `None`, the default, if the machine has no digest. Keep this cheap: another thread computes
+    /// the digest while the machine continues.
     ///
-    /// **Equal states must have equal digests.** Leave out whatever depends on one member's history: page layout,
-    /// caches, and the [last applied entry](StateMachine::last_applied).
+    /// **Equal states must have equal digests.** Leave out whatever depends on one member's
+    /// history: page layout, caches, and the [last applied entry](StateMachine::last_applied).
     /// [`Sessions`](crate::sessions::Sessions) adds its table, without the stored responses.
     ///
     /// # Errors
-    /// An error, from here or from the view, is reported in place of the digest, and the node continues. If it is
-    /// [corruption](StateMachineError::corrupt) and a majority is intact, the node stops to be repaired.
+    /// An error, from here or from the view, is reported in place of the digest, and the node
+    /// continues. If it is [corruption](StateMachineError::corrupt) and a majority is intact, the
+    /// node stops to be repaired.
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         Ok(None)
     }
 
-    /// The directory of this machine's [checkpoints](crate::checkpoint). Without it they work too, but are copied
-    /// and sent whole, like any other snapshot.
+    /// The directory of this machine's [checkpoints](crate::checkpoint). Without it they work too,
+    /// but are copied and sent whole, like any other snapshot.
     ///
     /// Called once, when the node starts.
     fn state_directory(&self) -> Option<StateDirectory> {
@@ -120,16 +124,17 @@ pub trait StateMachine: Send + 'static {
     /// Replaces the whole state by a snapshot. After an error the machine is not used again.
     ///
     /// # Errors
-    /// [`StateMachineError`] stops the node. So does an error of `from`, even if the machine ignores it.
+    /// [`StateMachineError`] stops the node. So does an error of `from`, even if the machine
+    /// ignores it.
     fn restore(
         &mut self,
         meta: &SnapshotMeta,
         from: &mut dyn Read,
     ) -> Result<(), StateMachineError>;
 
-    /// Names the kind of this machine. A [backup](crate::node::Node::create_backup) records the kind, and a
-    /// machine of a different kind rejects the backup, unless the caller
-    /// [overrides that](crate::node::BackupDescription::for_any_kind).
+    /// Names the kind of this machine. A [backup](crate::node::Node::create_backup) records the
+    /// kind, and a machine of a different kind rejects the backup, unless the caller [overrides
+    /// that](crate::node::BackupDescription::for_any_kind).
     ///
     /// The default is the crate and the name of the machine's type, such as `orders::Ledger`. It
     /// does not change if the type moves to a different module, is wrapped in
@@ -155,7 +160,8 @@ pub trait StateMachine: Send + 'static {
     /// but fails in `restore` stops every member, or fails every start. So the check should load
     /// the bytes as `restore` does, and drop the result.
     ///
-    /// Called when the node starts, for each restore, and by the default of [`StateMachine::upgrade_first_format`].
+    /// Called when the node starts, for each restore, and by the default of
+    /// [`StateMachine::upgrade_first_format`].
     fn restore_check(&self) -> Option<RestoreCheck> {
         None
     }
@@ -172,8 +178,9 @@ pub trait StateMachine: Send + 'static {
     /// Converts a command that an early release has stored in entry format 1, before it is
     /// [applied](StateMachine::apply). The result must depend on the command alone.
     ///
-    /// [`Sessions`](crate::sessions::Sessions) converts its own commands here. The default does the same for a wrapper
-    /// that returns the [check](StateMachine::restore_check) of `Sessions`, and otherwise leaves the command as it is.
+    /// [`Sessions`](crate::sessions::Sessions) converts its own commands here. The default does the
+    /// same for a wrapper that returns the [check](StateMachine::restore_check) of `Sessions`, and
+    /// otherwise leaves the command as it is.
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {
         match self.restore_check() {
             Some(check) => (check.capabilities.upgrade_first_format)(command),
@@ -181,8 +188,8 @@ pub trait StateMachine: Send + 'static {
         }
     }
 
-    /// The last command whose effect is durable, for a machine that keeps its state on disk; `None` for a
-    /// machine that starts empty. Later commands are applied again after a restart.
+    /// The last command whose effect is durable, for a machine that keeps its state on disk; `None`
+    /// for a machine that starts empty. Later commands are applied again after a restart.
     fn last_applied(&self) -> Option<LogId> {
         None
     }
@@ -216,13 +223,14 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// Whether [`StateMachine::apply`] may block or compute for long. If it returns false, as for a map in
-    /// memory, the node applies commands on its event loop. This saves two hops between threads for each
-    /// write.
+    /// Whether [`StateMachine::apply`] may block or compute for long. If it returns false, as for a
+    /// map in memory, the node applies commands on its event loop. This saves two hops between
+    /// threads for each write.
     ///
-    /// While this returns true, which is the default, `apply`, `snapshot` and `restore` run outside of any async runtime. So they can
-    /// wait for a future with [`block_on`](crate::typed::block_on), as [`Async`](crate::Async) does. Never wait for the node
-    /// itself, as with `propose` or `read_barrier`, because the node waits for the machine.
+    /// While this returns true, which is the default, `apply`, `snapshot` and `restore` run outside
+    /// of any async runtime. So they can wait for a future with
+    /// [`block_on`](crate::typed::block_on), as [`Async`](crate::Async) does. Never wait for the
+    /// node itself, as with `propose` or `read_barrier`, because the node waits for the machine.
     fn may_block(&self) -> bool {
         true
     }
@@ -319,11 +327,12 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 /// The command versions that a state machine can apply. Increase the version whenever the program
 /// gets new commands.
 ///
-/// Members of a group are upgraded one after another, so for a while some of them do not know all commands
-/// that others know. A command that a member cannot apply would stop that member. So each member tells the
-/// leader the latest version that it knows, and the leader rejects a command of a later version
-/// ([`ProposeError::TooNew`]) until every member knows it. Once a command of a version is in the log, the
-/// group needs that version: an older program stops and names the entry ([`StopReason::ProgramTooOld`]).
+/// Members of a group are upgraded one after another, so for a while some of them do not know all
+/// commands that others know. A command that a member cannot apply would stop that member. So each
+/// member tells the leader the latest version that it knows, and the leader rejects a command of a
+/// later version ([`ProposeError::TooNew`]) until every member knows it. Once a command of a
+/// version is in the log, the group needs that version: an older program stops and names the entry
+/// ([`StopReason::ProgramTooOld`]).
 ///
 /// `docs/operate/upgrade.md` describes the rolling upgrade to a new version.
 /// `PeerStatus::command_version` shows the version of each member. Without `raft-service`, a leader
@@ -371,10 +380,10 @@ impl RestoreCheck {
 }
 
 impl CommandVersions {
-    /// Describes a machine that knows commands through version `latest`. `of` returns the version of a
-    /// command, or `None` if the machine does not know the command; such a command is rejected
-    /// ([`ProposeError::UnknownCommand`](crate::node::ProposeError::UnknownCommand)). `of` is called for
-    /// every command that is proposed on this node, on the caller's thread.
+    /// Describes a machine that knows commands through version `latest`. `of` returns the version
+    /// of a command, or `None` if the machine does not know the command; such a command is rejected
+    /// ([`ProposeError::UnknownCommand`](crate::node::ProposeError::UnknownCommand)). `of` is
+    /// called for every command that is proposed on this node, on the caller's thread.
     pub fn new<F>(latest: u16, of: F) -> Self
     where
         F: Fn(&Bytes) -> Option<u16> + Send + Sync + 'static,
@@ -438,9 +447,9 @@ impl fmt::Debug for RestoreCheck {
     }
 }
 
-/// The kind of a machine with this type name: the crate and the name of each type in it. Modules are left
-/// out because code moves, and the types of this crate and the standard library because wrappers are added,
-/// and compilers print them differently.
+/// The kind of a machine with this type name: the crate and the name of each type in it. Modules
+/// are left out because code moves, and the types of this crate and the standard library because
+/// wrappers are added, and compilers print them differently.
 pub(crate) fn default_kind(type_name: &str) -> String {
     const IGNORED: [&str; 5] = ["", "raft_core", "std", "core", "alloc"];
     let is_in_path = |char: char| char.is_alphanumeric() || "_:{}#".contains(char);

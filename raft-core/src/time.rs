@@ -15,8 +15,9 @@ pub struct Timestamp(u64);
 
 /// The group's own time, in microseconds. Leaders stamp it into entries.
 ///
-/// It never goes back, passes only while there is a leader, and starts at zero. Use it, and never a local
-/// clock, for anything that must expire alike on every replica (LogCabin's cluster time, thesis §6.3).
+/// It never goes back, passes only while there is a leader, and starts at zero. Use it, and never a
+/// local clock, for anything that must expire alike on every replica (LogCabin's cluster time,
+/// thesis §6.3).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -55,7 +56,8 @@ impl Timestamp {
     }
 }
 
-/// The earliest of these times. `flatten().min()` takes several times as long, and every turn of a replica needs this.
+/// The earliest of these times. `flatten().min()` takes several times as long, and every turn of a
+/// replica needs this.
 #[inline]
 pub(crate) fn earliest<const N: usize>(times: [Option<Timestamp>; N]) -> Option<Timestamp> {
     let nanos = times

@@ -1,24 +1,29 @@
 //! [`Transport`], the trait that carries messages and snapshots between nodes, and the [`Inbox`]
 //! into which it delivers them.
 //!
-//! If your network carries byte streams, implement `Streams` of the crate `raft-transport-stream`, which does all of the following.
-//! If it carries messages, implement [`Transport`]:
+//! If your network carries byte streams, implement `Streams` of the crate `raft-transport-stream`,
+//! which does all of the following. If it carries messages, implement [`Transport`]:
 //!
 //! - Keep three *lanes* apart: heartbeats and votes, entries, and snapshots. With a single queue,
 //!   every snapshot delays the heartbeats and causes a leader election.
 //! - Bound the data that is queued for each peer, in bytes.
-//! - Encode with [`wire`](crate::wire), which verifies each frame and limits its size before it allocates. Its handshake rejects nodes
-//!   of a different cluster or group, and unexpected node ids.
+//! - Encode with [`wire`](crate::wire), which verifies each frame and limits its size before it
+//!   allocates. Its handshake rejects nodes of a different cluster or group, and unexpected node
+//!   ids.
 //! - Let `stop` return promptly, even if a peer does not answer.
-//! - Return `AddressForm::HostPort` from `address_form` if the addresses are `HOST:PORT`. Before you report a member's new address,
-//!   check that no different process answers at the address from `set_members`.
-//! - If you reject a node for its later recovery epoch, call [`Inbox::later_epoch`], and take this node's own epoch from
-//!   [`Inbox::identity`].
-//! - If you keep messages in order, say so in `TransportBackend::delivery` of `raft-conformance`, and the suite tests it.
+//! - Return `AddressForm::HostPort` from `address_form` if the addresses are `HOST:PORT`. Before
+//!   you report a member's new address, check that no different process answers at the address from
+//!   `set_members`.
+//! - If you reject a node for its later recovery epoch, call [`Inbox::later_epoch`], and take this
+//!   node's own epoch from [`Inbox::identity`].
+//! - If you keep messages in order, say so in `TransportBackend::delivery` of `raft-conformance`,
+//!   and the suite tests it.
 //!
-//! A transport serves only lone nodes until it implements [`Transport::start_host`] and [`Transport::send_envelope`]. A host sends
-//! thousands of small messages at once, so the queues must hold them. Host messages do not replace each other. An unknown group or a
-//! different recovery epoch breaks no connection. Snapshots, and everything from a lone node, go to [`Inbox::of_group`].
+//! A transport serves only lone nodes until it implements [`Transport::start_host`] and
+//! [`Transport::send_envelope`]. A host sends thousands of small messages at once, so the queues
+//! must hold them. Host messages do not replace each other. An unknown group or a different
+//! recovery epoch breaks no connection. Snapshots, and everything from a lone node, go to
+//! [`Inbox::of_group`].
 
 mod host;
 mod inbox;
@@ -51,9 +56,9 @@ use crate::message::Message;
 /// the parts of a snapshot must arrive in order. [`IncomingSnapshot::take`] checks this: a part
 /// that is repeated, missing or early ends the stream.
 ///
-/// **Thread.** `start` is called once, on the node's runtime, so tasks spawned there share its thread.
-/// `send` is called on the event loop: it never blocks and never waits. If a bounded queue is full, the
-/// message is dropped and counted; Raft sends again what matters.
+/// **Thread.** `start` is called once, on the node's runtime, so tasks spawned there share its
+/// thread. `send` is called on the event loop: it never blocks and never waits. If a bounded queue
+/// is full, the message is dropped and counted; Raft sends again what matters.
 ///
 /// **Connections.** A working connection delivers a message without waiting for a later one. A
 /// client that stays silent or sends garbage must not keep nodes from connecting. A node that joins
@@ -72,9 +77,10 @@ pub trait Transport: Send + Sync + 'static {
     /// does not call [`Transport::stop`], so a second start must leave the first one running.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()>;
 
-    /// As [`Transport::start`], for a [`Host`](crate::host::Host): one listener and one set of connections serve all its
-    /// groups. A host then sends only by [`Transport::send_envelope`], and calls [`Transport::set_members`] with the other
-    /// hosts. The other end of a connection may be a host, or a lone node of one group.
+    /// As [`Transport::start`], for a [`Host`](crate::host::Host): one listener and one set of
+    /// connections serve all its groups. A host then sends only by [`Transport::send_envelope`],
+    /// and calls [`Transport::set_members`] with the other hosts. The other end of a connection may
+    /// be a host, or a lone node of one group.
     ///
     /// # Errors
     /// As [`Transport::start`]. By default `Unsupported`: the transport serves only lone nodes.
@@ -94,13 +100,13 @@ pub trait Transport: Send + Sync + 'static {
         let _ = (to, envelope);
     }
 
-    /// Sends a message to `to`, and connects first if necessary. If the address of `to` has changed, the
-    /// old connection is closed.
+    /// Sends a message to `to`, and connects first if necessary. If the address of `to` has
+    /// changed, the old connection is closed.
     fn send(&self, to: &Peer, message: Message);
 
-    /// Connects to `to`, unless a working connection exists. The other end learns where this node is
-    /// reached ([`Inbox::address_stated`]), even if this node has nothing to send. Like `send`, it never
-    /// waits.
+    /// Connects to `to`, unless a working connection exists. The other end learns where this node
+    /// is reached ([`Inbox::address_stated`]), even if this node has nothing to send. Like `send`,
+    /// it never waits.
     ///
     /// Does nothing by default, which is enough for a transport that finds nodes without addresses.
     fn connect(&self, _to: &Peer) {}
@@ -113,9 +119,9 @@ pub trait Transport: Send + Sync + 'static {
         let _ = members;
     }
 
-    /// Tells the transport the addresses in the node's configuration, once, after `start`. It should dial them
-    /// when the addresses in the membership fail, because all members may have moved at once. Never waits. Does
-    /// nothing by default.
+    /// Tells the transport the addresses in the node's configuration, once, after `start`. It
+    /// should dial them when the addresses in the membership fail, because all members may have
+    /// moved at once. Never waits. Does nothing by default.
     fn set_fallback_addresses(&self, configured: &[Peer]) {
         let _ = configured;
     }
@@ -124,28 +130,31 @@ pub trait Transport: Send + Sync + 'static {
     /// gives it that address. Never waits. The transport must confirm or drop `probe` within its
     /// connect timeout. May be called on any thread.
     ///
-    /// By default nothing is confirmed, so a member gets a new address only while it is stopped, or by
-    /// [stating it](Inbox::address_stated).
+    /// By default nothing is confirmed, so a member gets a new address only while it is stopped, or
+    /// by [stating it](Inbox::address_stated).
     fn probe_address(&self, probe: AddressProbe) {
         drop(probe);
     }
 
-    /// The form of the addresses that the transport dials. The node rejects a new address of a different form.
+    /// The form of the addresses that the transport dials. The node rejects a new address of a
+    /// different form.
     fn address_form(&self) -> AddressForm {
         AddressForm::Opaque
     }
 
-    /// Streams a snapshot to `to` on a lane of its own, on a thread that may block. A receiver that has
-    /// part of it already is sent the rest.
+    /// Streams a snapshot to `to` on a lane of its own, on a thread that may block. A receiver that
+    /// has part of it already is sent the rest.
     ///
-    /// Each time the receiver confirms more of it, the transport calls [`Inbox::snapshot_progressed`]. At
-    /// the end it calls [`Inbox::snapshot_sent`]: success means that the receiver has the snapshot durably,
-    /// or does not need it because it has everything that the snapshot contains.
+    /// Each time the receiver confirms more of it, the transport calls
+    /// [`Inbox::snapshot_progressed`]. At the end it calls [`Inbox::snapshot_sent`]: success means
+    /// that the receiver has the snapshot durably, or does not need it because it has everything
+    /// that the snapshot contains.
     #[doc(alias = "InstallSnapshot")]
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot);
 
-    /// Limits the snapshot data that is sent per second, to all receivers together. `None` removes the limit. It
-    /// also applies to snapshots that are on their way. A transport without such a limit ignores this.
+    /// Limits the snapshot data that is sent per second, to all receivers together. `None` removes
+    /// the limit. It also applies to snapshots that are on their way. A transport without such a
+    /// limit ignores this.
     fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
         let _ = bytes_per_second;
     }
@@ -154,8 +163,9 @@ pub trait Transport: Send + Sync + 'static {
     /// nothing.
     fn stop(&self);
 
-    /// The size of the largest message that the transport carries, as counted by [`Message::bytes`]; `None`
-    /// if there is no limit. A node whose entries may be larger does not start.
+    /// The size of the largest message that the transport carries, as counted by
+    /// [`Message::bytes`]; `None` if there is no limit. A node whose entries may be larger does not
+    /// start.
     fn message_bytes_max(&self) -> Option<usize> {
         None
     }
@@ -171,8 +181,8 @@ pub trait Transport: Send + Sync + 'static {
         None
     }
 
-    /// The number of open connections with other nodes, in both directions; `None` if the transport has no
-    /// connections.
+    /// The number of open connections with other nodes, in both directions; `None` if the transport
+    /// has no connections.
     fn connections(&self) -> Option<u64> {
         None
     }

@@ -9,13 +9,14 @@ use std::time::Duration;
 use serde::de::{self, Deserialize, Deserializer, Error as _, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-/// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`. The unit `M` is
-/// rejected, because it could mean minutes or months.
+/// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`. The
+/// unit `M` is rejected, because it could mean minutes or months.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HumanDuration(pub Duration);
 
-/// A number of bytes, written as a whole number and a unit in any letter case: `B`; `KiB`, `MiB`, `GiB` or `TiB`
-/// (powers of 1,024, also without the `B`); or `kB`, `MB`, `GB` or `TB` (powers of 1,000).
+/// A number of bytes, written as a whole number and a unit in any letter case: `B`; `KiB`, `MiB`,
+/// `GiB` or `TiB` (powers of 1,024, also without the `B`); or `kB`, `MB`, `GB` or `TB` (powers of
+/// 1,000).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
 
@@ -104,7 +105,8 @@ impl fmt::Display for HumanDuration {
     }
 }
 
-/// Prints the exact number in the largest possible unit, so that a written setting is read as it was.
+/// Prints the exact number in the largest possible unit, so that a written setting is read as it
+/// was.
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fits = |bytes: u64| self.0.is_multiple_of(bytes) && self.0 >= bytes;
@@ -115,7 +117,8 @@ impl fmt::Display for ByteSize {
     }
 }
 
-/// Reads the text of a quantity. For a value that is not a string, such as a bare number, the error shows the right form.
+/// Reads the text of a quantity. For a value that is not a string, such as a bare number, the error
+/// shows the right form.
 pub(crate) struct Quoted(&'static str);
 
 impl Quoted {
@@ -182,7 +185,8 @@ pub(crate) mod optional_duration {
     }
 }
 
-/// For `#[serde(with = "automatic_duration")]`: as [`duration`], where `"off"` is zero, and `"auto"` leaves the choice to the node.
+/// For `#[serde(with = "automatic_duration")]`: as [`duration`], where `"off"` is zero, and
+/// `"auto"` leaves the choice to the node.
 pub(crate) mod automatic_duration {
     pub(crate) use super::optional_duration::serialize;
     use super::*;

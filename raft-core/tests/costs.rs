@@ -1,11 +1,11 @@
-//! The costs of a write in the core, on hosts and in the codec: steps, messages, writes to the disk, allocations, and
-//! instructions.
+//! The costs of a write in the core, on hosts and in the codec: steps, messages, writes to the
+//! disk, allocations, and instructions.
 //!
 //! Times depend on the machine. These counts do not, so tests can pin them. A cost that rises by
 //! more than 5 % fails. If the rise is worth it, change the table, and say why in the commit.
 //!
-//! Instructions are counted by Valgrind. They depend on the compiler, so they are compared only if it has the version of
-//! the table.
+//! Instructions are counted by Valgrind. They depend on the compiler, so they are compared only if
+//! it has the version of the table.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -260,7 +260,8 @@ async fn write_to_all(leaders: &[Node], pause: Duration) {
     writers.join_all().await;
 }
 
-/// Counts the allocations of the caller and of all hosts. The clock is paused, so a slow machine adds no heartbeats.
+/// Counts the allocations of the caller and of all hosts. The clock is paused, so a slow machine
+/// adds no heartbeats.
 fn assert_costs_on_hosts(pause: Duration, expected: f64) {
     let runtime = Builder::new_current_thread()
         .enable_all()

@@ -13,8 +13,9 @@ pub enum AddressHost<'a> {
 }
 
 impl<'a> AddressHost<'a> {
-    /// Checks an address at which a server may listen, and returns its host. For the address of a member, use
-    /// [`AddressForm::check`](super::AddressForm::check), which also rejects a wildcard.
+    /// Checks an address at which a server may listen, and returns its host. For the address of a
+    /// member, use [`AddressForm::check`](super::AddressForm::check), which also rejects a
+    /// wildcard.
     ///
     /// # Errors
     /// The reason, as a clause such as "it has no port".
@@ -69,7 +70,8 @@ fn ip_address(host: &str) -> Option<IpAddr> {
 
 fn is_dns_name(host: &str) -> bool {
     let labels = || host.strip_suffix('.').unwrap_or(host).split('.');
-    // The system's resolver reads such a text as an IP address: `127.0.0.010` as 127.0.0.8, and `10.1` as 10.0.0.1.
+    // The system's resolver reads such a text as an IP address: `127.0.0.010` as 127.0.0.8, and
+    // `10.1` as 10.0.0.1.
     let is_numeric = labels().all(is_number) && !is_container_id(host);
     labels().all(is_label) && !is_numeric
 }
@@ -86,7 +88,8 @@ fn is_number(label: &str) -> bool {
     }
 }
 
-/// Docker's default host name has 12 hexadecimal digits. In one of 280 containers, all of them are decimal ones.
+/// Docker's default host name has 12 hexadecimal digits. In one of 280 containers, all of them are
+/// decimal ones.
 fn is_container_id(host: &str) -> bool {
     host.len() == 12 && host.bytes().all(|byte| byte.is_ascii_digit())
 }

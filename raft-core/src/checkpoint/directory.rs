@@ -10,8 +10,8 @@
 //! incoming/             the files of a checkpoint that is being received, named by their hashes
 //! ```
 //!
-//! A directory is complete and durable before `active` or a snapshot names it, and each of those changes by one
-//! rename. So a crash leaves the old state or the new one.
+//! A directory is complete and durable before `active` or a snapshot names it, and each of those
+//! changes by one rename. So a crash leaves the old state or the new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -44,8 +44,8 @@ const MANIFEST: &str = "manifest";
 const FILES: &str = "files";
 
 /// The directory in which a state machine keeps its database, so that its snapshots can be
-/// [checkpoints](crate::checkpoint). Clones share it. It is locked against other processes until the last one,
-/// and the node, are dropped.
+/// [checkpoints](crate::checkpoint). Clones share it. It is locked against other processes until
+/// the last one, and the node, are dropped.
 ///
 /// | the machine | calls |
 /// |---|---|
@@ -54,7 +54,8 @@ const FILES: &str = "files";
 /// | restores a snapshot | [`restore`](Self::restore) |
 ///
 /// It also returns a clone from
-/// [`StateMachine::state_directory`](crate::state_machine::StateMachine::state_directory). Every method blocks.
+/// [`StateMachine::state_directory`](crate::state_machine::StateMachine::state_directory). Every
+/// method blocks.
 #[derive(Clone, Debug)]
 pub struct StateDirectory(Arc<OpenDirectory>);
 
@@ -73,7 +74,8 @@ struct OpenDirectory {
     _lock: DirectoryLock,
 }
 
-/// Tells an immutable file from other files without reading it: time of its last change, name, size and inode.
+/// Tells an immutable file from other files without reading it: time of its last change, name, size
+/// and inode.
 type FileStamp = (SystemTime, String, u64, u64);
 
 /// A point-in-time state that consists of files. Return it from `snapshot` as a
@@ -96,7 +98,8 @@ pub struct NewState {
 }
 
 impl StateDirectory {
-    /// Opens the directory, and creates it if it is missing. Removes what a crash has left unfinished.
+    /// Opens the directory, and creates it if it is missing. Removes what a crash has left
+    /// unfinished.
     ///
     /// `is_immutable` gets a file's name, and returns whether the database never changes that file,
     /// for instance `|name| name.ends_with(".sst")`. Immutable files are shared by hard links, and
@@ -127,14 +130,15 @@ impl StateDirectory {
         })))
     }
 
-    /// The directory of the database. It exists, and is empty at first. It is a different one after each
-    /// [restore](Self::restore).
+    /// The directory of the database. It exists, and is empty at first. It is a different one after
+    /// each [restore](Self::restore).
     pub fn current(&self) -> PathBuf {
         self.0.current.lock().clone()
     }
 
-    /// Takes a checkpoint. `create` gets a path that does not exist. It makes a directory there with the files of
-    /// the current state, and no subdirectories. Those files must not change afterwards, and need not be fsynced.
+    /// Takes a checkpoint. `create` gets a path that does not exist. It makes a directory there
+    /// with the files of the current state, and no subdirectories. Those files must not change
+    /// afterwards, and need not be fsynced.
     ///
     /// # Errors
     /// I/O errors, and the errors of `create`.
@@ -150,8 +154,8 @@ impl StateDirectory {
         Ok(checkpoint)
     }
 
-    /// Makes a database from the stream of a checkpoint, verified and durable. If this directory has that
-    /// checkpoint, its files are used, and the rest of the stream is not read.
+    /// Makes a database from the stream of a checkpoint, verified and durable. If this directory
+    /// has that checkpoint, its files are used, and the rest of the stream is not read.
     ///
     /// # Errors
     /// I/O errors, and the errors of `from`; `InvalidData` if the bytes are not an intact
@@ -169,7 +173,8 @@ impl StateDirectory {
         Ok(NewState { home, directory })
     }
 
-    /// Makes a database from the files of a stored checkpoint, if that has this manifest and is intact.
+    /// Makes a database from the files of a stored checkpoint, if that has this manifest and is
+    /// intact.
     fn adopt(&self, number: u64, wanted: &Manifest) -> io::Result<Temporary> {
         let (manifest, files, _hold) = self.load(number)?;
         if manifest.encoded != wanted.encoded {
@@ -289,8 +294,8 @@ impl StateDirectory {
         known.map_or_else(|| Ok(Digester::of_file(path)?.digest()), Ok)
     }
 
-    /// The digests that the stored checkpoints have for their immutable files. Unlike the known ones, they survive a
-    /// restart.
+    /// The digests that the stored checkpoints have for their immutable files. Unlike the known
+    /// ones, they survive a restart.
     fn recorded_digests(&self) -> io::Result<BTreeMap<FileStamp, FileDigest>> {
         let mut recorded = BTreeMap::new();
         // An unfinished or unreadable checkpoint proves nothing about the database.
@@ -339,7 +344,8 @@ impl Checkpoint {
         &self.home
     }
 
-    /// The size of the files that the checkpoint cannot share with the database, because they are not immutable.
+    /// The size of the files that the checkpoint cannot share with the database, because they are
+    /// not immutable.
     pub(crate) fn copied_bytes(&self) -> io::Result<u64> {
         let files = self.files();
         let mut bytes = 0;
@@ -352,8 +358,8 @@ impl Checkpoint {
         Ok(bytes)
     }
 
-    /// Lists the files. Old immutable files come first, because a member that lags has those, and then skips
-    /// them in one piece.
+    /// Lists the files. Old immutable files come first, because a member that lags has those, and
+    /// then skips them in one piece.
     pub(super) fn describe(&self) -> io::Result<Manifest> {
         let files = self.files();
         let stamps = names(&files)?.into_iter().map(|name| stamp(&files, &name));
@@ -382,7 +388,8 @@ impl Checkpoint {
         Manifest::new(listed.collect::<io::Result<_>>()?)
     }
 
-    /// Makes the checkpoint durable, and [keeps](Self::keep) it. The digests in `manifest` must be verified.
+    /// Makes the checkpoint durable, and [keeps](Self::keep) it. The digests in `manifest` must be
+    /// verified.
     pub(super) fn seal(self, manifest: &Manifest) -> io::Result<Hold> {
         let (files, mut known) = (self.files(), BTreeMap::new());
         for Listed { name, digest } in &manifest.files {
@@ -418,13 +425,15 @@ impl Checkpoint {
 }
 
 impl NewState {
-    /// The directory of the new database. Open it there, and store the snapshot's last entry in it durably.
+    /// The directory of the new database. Open it there, and store the snapshot's last entry in it
+    /// durably.
     pub fn path(&self) -> &Path {
         &self.directory.path
     }
 
-    /// Makes the new database the state, atomically and durably, and removes the former one. The new database may
-    /// stay open. On Windows, close the former one first; otherwise it stays until the next start.
+    /// Makes the new database the state, atomically and durably, and removes the former one. The
+    /// new database may stay open. On Windows, close the former one first; otherwise it stays until
+    /// the next start.
     ///
     /// # Errors
     /// I/O errors. It is not known then which database the next start finds, so the machine must

@@ -10,10 +10,12 @@ use crate::snapshot::ContentDigest;
 use crate::store::StoreError;
 
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
-/// The files of a spool are synced after this many bytes, so that no single fsync holds up the log's for long.
+/// The files of a spool are synced after this many bytes, so that no single fsync holds up the
+/// log's for long.
 pub(super) const SYNC_BYTES: u64 = 16 << 20;
 
-/// Identifies the content of a file. A CRC alone is too short to decide that a member has a file already.
+/// Identifies the content of a file. A CRC alone is too short to decide that a member has a file
+/// already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileDigest {
     pub(super) content: ContentDigest,
@@ -103,7 +105,8 @@ impl Drop for Temporary {
     }
 }
 
-/// Removes a directory that nothing refers to. A failure costs only disk space, until a later attempt succeeds.
+/// Removes a directory that nothing refers to. A failure costs only disk space, until a later
+/// attempt succeeds.
 pub(super) fn remove_needless(path: &Path) {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

@@ -1,8 +1,9 @@
 //! Receives a checkpoint without transferring the files that this node already has. They are
 //! collected in the directory `incoming`.
 //!
-//! A file is named by its hash and size there. So whatever arrived in an earlier attempt serves any later checkpoint
-//! that has the same file, also from a different leader or after a restart. Nothing is trusted without its hash.
+//! A file is named by its hash and size there. So whatever arrived in an earlier attempt serves any
+//! later checkpoint that has the same file, also from a different leader or after a restart.
+//! Nothing is trusted without its hash.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -22,7 +23,8 @@ use crate::store::support::paced_file::PacedFile;
 /// The file with the index of the snapshot that was received last.
 const INDEX: &str = "index";
 
-/// The files of one checkpoint that is being received. A later one takes over, and this one fails from then on.
+/// The files of one checkpoint that is being received. A later one takes over, and this one fails
+/// from then on.
 pub(super) struct Incoming {
     home: StateDirectory,
     number: u64,
@@ -81,7 +83,8 @@ impl Incoming {
         Ok(incoming)
     }
 
-    /// Takes the next bytes of the stream, and returns how many. Bytes that are here already are ignored.
+    /// Takes the next bytes of the stream, and returns how many. Bytes that are here already are
+    /// ignored.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.in_turn(|incoming| {
             let Some(next) = &mut incoming.next else {
@@ -92,7 +95,8 @@ impl Incoming {
         })
     }
 
-    /// Passes the bytes of the next file that are here already. Returns the digest of the stream through them.
+    /// Passes the bytes of the next file that are here already. Returns the digest of the stream
+    /// through them.
     pub(super) fn skip(&mut self) -> io::Result<Option<ContentDigest>> {
         self.in_turn(|incoming| {
             let next = incoming.next.as_mut();
@@ -129,7 +133,8 @@ impl Incoming {
         }
     }
 
-    /// Removes the files of a snapshot that the node no longer needs, because it has applied `applied`.
+    /// Removes the files of a snapshot that the node no longer needs, because it has applied
+    /// `applied`.
     pub(super) fn remove_if_overtaken(home: &StateDirectory, applied: LogIndex) {
         let (mut latest, directory) = (home.receiver(), home.incoming());
         let index = fs::read_to_string(directory.join(INDEX)).ok();
@@ -148,7 +153,8 @@ impl Incoming {
         }
     }
 
-    /// Verifies the file that the stream has passed, if any, and continues with the next one that has bytes.
+    /// Verifies the file that the stream has passed, if any, and continues with the next one that
+    /// has bytes.
     fn settle(&mut self) -> io::Result<()> {
         while let Some(next) = &self.next
             && next.passed == next.listed.digest.content.size
@@ -244,7 +250,8 @@ impl Arriving {
     }
 }
 
-/// With the size in its name, a link to a file of the database is never taken for the beginning of a longer file.
+/// With the size in its name, a link to a file of the database is never taken for the beginning of
+/// a longer file.
 fn name_of(file: &Listed) -> String {
     format!("{:032x}-{}", file.digest.hash, file.digest.content.size)
 }

@@ -1,5 +1,5 @@
-//! The list of a checkpoint's files. The stream of a checkpoint is this manifest, and then the bytes of each
-//! file. All numbers are little-endian.
+//! The list of a checkpoint's files. The stream of a checkpoint is this manifest, and then the
+//! bytes of each file. All numbers are little-endian.
 //!
 //! ```text
 //! | "raftckpt" | version (4) | size of the stream (8) | n (4) | files (n) | crc32c of all this (4) |
@@ -43,7 +43,8 @@ impl Manifest {
     pub(super) fn new(files: Vec<Listed>) -> io::Result<Self> {
         let (mut list, mut names, mut size) = (Vec::new(), BTreeSet::new(), 0_u64);
         for Listed { name, digest } in &files {
-            // A name comes from another node or from a backup, and must not lead out of its directory.
+            // A name comes from another node or from a backup, and must not lead out of its
+            // directory.
             let is_plain = !matches!(name.as_str(), "" | "." | "..")
                 && !name.contains(|char: char| char.is_control() || "/\\:".contains(char));
             let length = u8::try_from(name.len()).ok().filter(|_| is_plain);

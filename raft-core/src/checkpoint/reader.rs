@@ -67,7 +67,8 @@ impl CheckpointReader {
         let (mut file, mut digest) = match self.open.take() {
             Some(open) => open,
             None => {
-                // The bytes that were skipped are read too, so that a wrong checksum is this file's fault.
+                // The bytes that were skipped are read too, so that a wrong checksum is this file's
+                // fault.
                 let file = File::open(&path).map_err(failed)?;
                 let before = &mut (&file).take(expected.size - left);
                 let before = Digester::copy(before, &mut io::sink()).map_err(failed)?;

@@ -11,7 +11,8 @@ use crate::store::support::directory::private_directory;
 
 const PREFIX: &str = "scratch-";
 
-/// A directory for the temporary files of one state machine, if its database can only export to a file or load from one.
+/// A directory for the temporary files of one state machine, if its database can only export to a
+/// file or load from one.
 ///
 /// | the machine | calls |
 /// |---|---|
@@ -19,14 +20,16 @@ const PREFIX: &str = "scratch-";
 /// | takes a snapshot | [`SnapshotView::through_file`](crate::state_machine::SnapshotView::through_file) |
 /// | restores or tries a snapshot | [`copy_of`](Self::copy_of) |
 ///
-/// Keep it on the file system of the node's directory, which `disk_reserve` watches. Every method blocks, and none fsyncs.
+/// Keep it on the file system of the node's directory, which `disk_reserve` watches. Every method
+/// blocks, and none fsyncs.
 #[derive(Clone, Debug)]
 pub struct ScratchDirectory {
     path: PathBuf,
 }
 
-/// A temporary file in a directory of its own. Dropping it removes that directory, with any journal that a database has
-/// put there. To keep the file, move it out with [`publish`](crate::store::publish).
+/// A temporary file in a directory of its own. Dropping it removes that directory, with any journal
+/// that a database has put there. To keep the file, move it out with
+/// [`publish`](crate::store::publish).
 #[derive(Debug)]
 pub struct ScratchFile {
     path: PathBuf,
@@ -34,8 +37,8 @@ pub struct ScratchFile {
 }
 
 impl ScratchDirectory {
-    /// Creates the directory if it is missing, and removes the scratch files that a crash has left in it. So lock the
-    /// database first, and give each state machine a different directory.
+    /// Creates the directory if it is missing, and removes the scratch files that a crash has left
+    /// in it. So lock the database first, and give each state machine a different directory.
     ///
     /// # Errors
     /// I/O errors.

@@ -6,7 +6,8 @@ use std::io::ErrorKind;
 
 use super::manifest::{Manifest, SIGNATURE_BYTES, begins_stream};
 
-/// The manifest must begin within this many bytes. After a longer session table, a checkpoint counts as a stream.
+/// The manifest must begin within this many bytes. After a longer session table, a checkpoint
+/// counts as a stream.
 const HEAD_BYTES_MAX: usize = 64 << 20;
 
 /// The search for the manifest.

@@ -1,9 +1,10 @@
 //! Keeps the restore of a large backup from filling the log. While its chunks are applied, they are
 //! written into an unfinished checkpoint, a *spool*, so the log need not keep them.
 //!
-//! A spool is a `checkpoint-N` whose files grow, with one more file, `head`, for the bytes before the manifest. Every
-//! byte has a fixed place there. So a write can be repeated after a failure or a crash, and a placeholder that names
-//! the spool only has to say how many bytes are durable. The files are verified when they become the state.
+//! A spool is a `checkpoint-N` whose files grow, with one more file, `head`, for the bytes before
+//! the manifest. Every byte has a fixed place there. So a write can be repeated after a failure or
+//! a crash, and a placeholder that names the spool only has to say how many bytes are durable. The
+//! files are verified when they become the state.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -84,7 +85,8 @@ impl Spool {
         }
     }
 
-    /// Writes the bytes that the stream has at `offset`. Those of the head and the manifest are ignored.
+    /// Writes the bytes that the stream has at `offset`. Those of the head and the manifest are
+    /// ignored.
     pub(crate) fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let past = offset + bytes.len() as u64;
         let first = self.files.partition_point(|(_, end)| *end <= offset);
@@ -122,7 +124,8 @@ impl Spool {
         self.unsynced_bytes >= SYNC_BYTES
     }
 
-    /// Makes the written bytes durable. After an error, all bytes since the last success must be written again.
+    /// Makes the written bytes durable. After an error, all bytes since the last success must be
+    /// written again.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.unsynced_bytes = 0;
         let unsynced = std::mem::take(&mut self.unsynced);
@@ -150,7 +153,8 @@ impl Spool {
         Hold::clone(&self.hold)
     }
 
-    /// Frees the space of a restore that has failed, although a placeholder may still name the spool.
+    /// Frees the space of a restore that has failed, although a placeholder may still name the
+    /// spool.
     pub(crate) fn remove(self) {
         self.home.remove_checkpoint(*self.hold);
     }

@@ -28,7 +28,8 @@ const UNCHECKED_BYTES: u64 = 1 << 20;
 /// The space for the log that a received snapshot must leave.
 const MARGIN_BYTES: u64 = 8 << 20;
 
-/// A snapshot store in which a checkpoint opens as its stream. [`SnapshotStore::list`] has the size of each stub.
+/// A snapshot store in which a checkpoint opens as its stream. [`SnapshotStore::list`] has the size
+/// of each stub.
 pub struct NodeSnapshots {
     store: Arc<dyn SnapshotStore>,
     directory: Option<StateDirectory>,
@@ -51,10 +52,11 @@ impl NodeSnapshots {
         self.is_state_on_disk.store(true, Ordering::Relaxed);
     }
 
-    /// Fails if a new member has no room for its first snapshot, of which it has `kept` bytes, and for the state. It would
-    /// acknowledge the snapshot, get a vote, and then stop.
+    /// Fails if a new member has no room for its first snapshot, of which it has `kept` bytes, and
+    /// for the state. It would acknowledge the snapshot, get a vote, and then stop.
     ///
-    /// The need of any other member is not known: it frees older snapshots, or has some files of a checkpoint.
+    /// The need of any other member is not known: it frees older snapshots, or has some files of a
+    /// checkpoint.
     fn check_room_for(&self, meta: &SnapshotMeta, kept: u64) -> Result<(), StoreError> {
         if meta.size <= UNCHECKED_BYTES || self.has_directory() {
             return Ok(());
@@ -107,7 +109,8 @@ impl NodeSnapshots {
         }
     }
 
-    /// Makes the spool of a backup with the digest `whole`. `None` if the manifest is not that of the whole backup.
+    /// Makes the spool of a backup with the digest `whole`. `None` if the manifest is not that of
+    /// the whole backup.
     pub(crate) fn create_spool(
         &self,
         head: &[u8],
@@ -129,7 +132,8 @@ impl NodeSnapshots {
         Spool::open(directory, number, whole)
     }
 
-    /// Makes a complete and durable spool the snapshot of `header`. `whole` is the digest of its stream.
+    /// Makes a complete and durable spool the snapshot of `header`. `whole` is the digest of its
+    /// stream.
     pub(crate) fn store_spool(
         &self,
         header: &SnapshotHeader,
@@ -140,7 +144,8 @@ impl NodeSnapshots {
         Ok(described(stored?, whole))
     }
 
-    /// As [`SnapshotStore::create`], for bytes that `meta` describes. The files of a checkpoint go to the directory.
+    /// As [`SnapshotStore::create`], for bytes that `meta` describes. The files of a checkpoint go
+    /// to the directory.
     pub(crate) fn import(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
         Ok(self.receiver(meta, self.store.create(&meta.header)?))
     }
@@ -203,7 +208,8 @@ impl NodeSnapshots {
         Ok(described(stored, manifest.digest_after(head)))
     }
 
-    /// Removes the checkpoints that a crash has left without a snapshot. They may be what has filled the disk.
+    /// Removes the checkpoints that a crash has left without a snapshot. They may be what has
+    /// filled the disk.
     pub(crate) fn remove_unfinished(&self) {
         if let Some(directory) = &self.directory
             && let Err(error) = directory.sweep(|| self.named_checkpoints())
@@ -221,7 +227,8 @@ impl NodeSnapshots {
         Ok(named)
     }
 
-    /// As [`SnapshotStore::retain`]. If the snapshot that ends at `spared` would go, it takes the place of the oldest that would stay.
+    /// As [`SnapshotStore::retain`]. If the snapshot that ends at `spared` would go, it takes the
+    /// place of the oldest that would stay.
     pub(crate) fn retain_sparing(
         &self,
         keep: usize,

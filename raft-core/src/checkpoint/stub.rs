@@ -5,13 +5,15 @@
 //! | "raftstub" | check (4) | version (4) | number of the checkpoint, or 0 for a placeholder (8) | head ... |
 //! ```
 //!
-//! A placeholder within a restore has version 2. Its number is that of the [spool](super::spool), and before the head
-//! come the term and the index of the restore's begin (8 each), and the size (8) and crc32c (4) of the whole backup and
-//! of the part in the spool. All other stubs have version 1.
+//! A placeholder within a restore has version 2. Its number is that of the [spool](super::spool),
+//! and before the head come the term and the index of the restore's begin (8 each), and the size
+//! (8) and crc32c (4) of the whole backup and of the part in the spool. All other stubs have
+//! version 1.
 //!
-//! The head is what precedes the machine's bytes in a whole snapshot: the session table, if there is one. The
-//! check is the crc32c of the snapshot's last entry, so a state that begins with the magic number is not taken for
-//! a stub. The store's own checksum covers everything. Numbers are little-endian.
+//! The head is what precedes the machine's bytes in a whole snapshot: the session table, if there
+//! is one. The check is the crc32c of the snapshot's last entry, so a state that begins with the
+//! magic number is not taken for a stub. The store's own checksum covers everything. Numbers are
+//! little-endian.
 
 use std::fmt::Display;
 use std::io::{self, Read, Write};
@@ -61,7 +63,8 @@ impl Stub {
             read.map_err(|error| store_error(meta, "read", error))
         });
 
-        // After any other error a stub must not pass for a state, and its checkpoint must not pass for unused.
+        // After any other error a stub must not pass for a state, and its checkpoint must not pass
+        // for unused.
         match read {
             Ok(PREFIX_BYTES..) => {}
             Err(error) if !error.is_damage() => return Err(error),

@@ -116,7 +116,8 @@ impl Member {
         bytes
     }
 
-    /// Sends a snapshot, unless the connection breaks after `bytes_max` bytes. Returns the number of bytes sent.
+    /// Sends a snapshot, unless the connection breaks after `bytes_max` bytes. Returns the number
+    /// of bytes sent.
     fn send(&self, id: LogId, to: &Self, skips: Skips, bytes_max: usize) -> io::Result<usize> {
         let (meta, data) = self.snapshots.open(id).unwrap();
         let (inbox, _node) = Inbox::new(1, Arc::clone(&to.snapshots) as _);

@@ -12,8 +12,8 @@ use crate::units::{ByteSize, HumanDuration};
 pub struct Setting {
     /// The name of the field, which is also its key in a configuration file.
     pub name: &'static str,
-    /// The value as a configuration file writes it, without quotes. `off` for an optional value that is not
-    /// set, or `auto` if the node chooses it then.
+    /// The value as a configuration file writes it, without quotes. `off` for an optional value
+    /// that is not set, or `auto` if the node chooses it then.
     pub value: String,
     /// Whether the value is fixed while the node runs.
     pub needs_restart: bool,
@@ -35,7 +35,8 @@ pub struct SettingChange {
 impl Config {
     /// All settings, in the order of the fields.
     ///
-    /// A running node may change every setting ([`Node::set_config`](crate::node::Node::set_config)), except
+    /// A running node may change every setting
+    /// ([`Node::set_config`](crate::node::Node::set_config)), except
     /// [`Config::blocking_sync_timeout`] and [`Config::lease_reads`], and with lease reads also
     /// [`Config::election_timeout`].
     pub fn settings(&self) -> Vec<Setting> {

@@ -1,5 +1,6 @@
-//! The actions of a node in every role: sending, keeping term and vote, appending, truncating, committing,
-//! and waiting for a leader (the box "Rules for Servers: All Servers" in figure 2 of the Raft paper).
+//! The actions of a node in every role: sending, keeping term and vote, appending, truncating,
+//! committing, and waiting for a leader (the box "Rules for Servers: All Servers" in figure 2 of
+//! the Raft paper).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,9 +34,9 @@ impl NodeState {
         self.could_lead() && self.covers_relied_on(self.log.last().id)
     }
 
-    /// Whether this node could lead if it had the leader's whole log: it has a vote, and is able to lead. A
-    /// vote in the last committed membership is enough, because the node may be needed to commit the next
-    /// one.
+    /// Whether this node could lead if it had the leader's whole log: it has a vote, and is able to
+    /// lead. A vote in the last committed membership is enough, because the node may be needed to
+    /// commit the next one.
     pub(super) fn could_lead(&self) -> bool {
         let votes = |membership: &Membership| self.has_vote_in(membership);
         let is_voter = self.memberships.since(self.committed).any(votes);
@@ -85,8 +86,9 @@ impl NodeState {
         since.map_or(Duration::ZERO, |since| self.now.since(since))
     }
 
-    /// The time for which the disk has finished no write and no fsync, although a write waits. The time in the queue behind a slow
-    /// write that has ended does not count, because that disk works.
+    /// The time for which the disk has finished no write and no fsync, although a write waits. The
+    /// time in the queue behind a slow write that has ended does not count, because that disk
+    /// works.
     pub(super) fn disk_silence(&self) -> Duration {
         self.disk_waits().min(self.now.since(self.persisted_at.0))
     }
@@ -139,8 +141,8 @@ impl NodeState {
         self.pending.stage_hard_state(self.hard_state);
     }
 
-    /// Appends entries to the log in memory, and stages their write. A membership among them is in force at
-    /// once.
+    /// Appends entries to the log in memory, and stages their write. A membership among them is in
+    /// force at once.
     pub(super) fn append(&mut self, entries: Entries, out: &mut Effects) {
         self.log.append(entries.clone());
         for entry in &entries {
@@ -182,7 +184,8 @@ impl NodeState {
         });
     }
 
-    /// Called at the start. The only voter campaigns at once, because no other node can lead or hold a lease.
+    /// Called at the start. The only voter campaigns at once, because no other node can lead or
+    /// hold a lease.
     pub(super) fn await_first_leader(&mut self) {
         let is_alone = |membership: &Membership| {
             membership.voters().iter().eq([&self.id]) && !membership.is_joint()
@@ -194,8 +197,8 @@ impl NodeState {
         self.keep_former_promise();
     }
 
-    /// Waits for a leader for a random time, from one to two election timeouts. A removed node waits much
-    /// longer.
+    /// Waits for a leader for a random time, from one to two election timeouts. A removed node
+    /// waits much longer.
     pub(super) fn restart_election_timer(&mut self) {
         let times = self.removed.map_or(1, |_| self.timeouts_after_removal());
         let wait = self.timers.randomised(times * self.config.election_timeout);
@@ -225,8 +228,9 @@ impl NodeState {
         out.push(Effect::Halt(fault));
     }
 
-    /// Makes one write of the changes that this step has staged. `first` is the position of the step's first
-    /// effect. The write is inserted there, so that the disk begins to work before messages are sent.
+    /// Makes one write of the changes that this step has staged. `first` is the position of the
+    /// step's first effect. The write is inserted there, so that the disk begins to work before
+    /// messages are sent.
     pub(super) fn issue_write(&mut self, first: usize, out: &mut Effects) {
         if let Some(write) = self.pending.issue(self.now) {
             out.insert(first, Effect::Persist(write));

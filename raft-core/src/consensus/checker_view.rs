@@ -79,8 +79,8 @@ impl Raft {
         self.state.memberships.current_at()
     }
 
-    /// Whether this node is a voter in the newest membership, or in one that is in force until that is
-    /// committed.
+    /// Whether this node is a voter in the newest membership, or in one that is in force until that
+    /// is committed.
     pub fn has_any_vote(&self) -> bool {
         let state = &self.state;
         let mut in_force = state.memberships.since(state.committed);

@@ -17,7 +17,8 @@ impl Raft {
     /// Replaces the settings.
     ///
     /// # Panics
-    /// If a changed setting needs a restart: a lease of another member may rely on it (thesis §6.4.1).
+    /// If a changed setting needs a restart: a lease of another member may rely on it
+    /// (thesis §6.4.1).
     pub(super) fn on_config_changed(&mut self, config: Config, out: &mut Effects) {
         let changes = self.state.config.changes_to(&config);
         let fixed = changes.iter().find(|change| change.needs_restart);
@@ -27,12 +28,14 @@ impl Raft {
         let state = &mut self.state;
         if former.election_timeout != state.config.election_timeout {
             match &mut self.role {
-                // The followers have answered heartbeats of the former interval. Their next replies count.
+                // The followers have answered heartbeats of the former interval. Their next replies
+                // count.
                 Role::Leader(leader) => {
                     leader.grace_until = state.now + state.config.election_timeout;
                 }
-                // Waits as if a leader had been heard now. So no node campaigns at once because the timeout is
-                // shorter, nor before the first heartbeat of a leader whose interval is longer.
+                // Waits as if a leader had been heard now. So no node campaigns at once because the
+                // timeout is shorter, nor before the first heartbeat of a leader whose interval is
+                // longer.
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                     state.restart_election_timer();
                 }

@@ -27,11 +27,13 @@ pub enum Effect {
     Persist(Write),
     /// Send this message.
     Send(Message),
-    /// Connect to this member, unless a connection exists. Requested by a node that has no leader and may not
-    /// campaign. It has no message to send, but a connection tells the others its current address.
+    /// Connect to this member, unless a connection exists. Requested by a node that has no leader
+    /// and may not campaign. It has no message to send, but a connection tells the others its
+    /// current address.
     Connect(NodeId),
     /// Open the newest snapshot and stream it to `to`. Then report [`super::Event::SnapshotSent`],
-    /// [`super::Event::SnapshotNotSent`], or, if it cannot be read, [`super::Event::SnapshotUnreadable`].
+    /// [`super::Event::SnapshotNotSent`], or, if it cannot be read,
+    /// [`super::Event::SnapshotUnreadable`].
     SendSnapshot {
         /// The receiver.
         to: NodeId,
@@ -54,13 +56,14 @@ pub enum Effect {
     /// [`super::Event::Applied`].
     Apply(Entries),
     /// Replace the state machine's state by this snapshot from the node's store, after all earlier
-    /// [`Effect::Apply`] and before all later ones. Then report [`super::Event::Applied`] with the last index
-    /// of the snapshot.
+    /// [`Effect::Apply`] and before all later ones. Then report [`super::Event::Applied`] with the
+    /// last index of the snapshot.
     Restore(SnapshotMeta),
     /// Take a snapshot of the state machine when it has applied its entries so far. Then report
     /// [`super::Event::SnapshotTaken`] or [`super::Event::SnapshotNotTaken`].
     TakeSnapshot,
-    /// The next proposals of this step have become these entries. There are as many proposals as indexes.
+    /// The next proposals of this step have become these entries. There are as many proposals as
+    /// indexes.
     Accepted {
         /// The leader's term.
         term: Term,
@@ -103,8 +106,8 @@ pub enum Effect {
         /// The entries, each with its response.
         responses: Vec<(LogId, Bytes)>,
     },
-    /// This leader has appended proposals that another node forwarded. Report the state machine's responses
-    /// to them with [`super::Event::Responded`].
+    /// This leader has appended proposals that another node forwarded. Report the state machine's
+    /// responses to them with [`super::Event::Responded`].
     TakenFrom {
         /// The other node.
         node: NodeId,
@@ -120,8 +123,8 @@ pub enum Effect {
         /// The proposals.
         forward: ForwardId,
     },
-    /// These reads may be served. The state machine has applied everything through `index`, which includes
-    /// all that these reads have to see.
+    /// These reads may be served. The state machine has applied everything through `index`, which
+    /// includes all that these reads have to see.
     ReadReady {
         /// The reads.
         reads: Vec<ReadId>,
@@ -135,38 +138,40 @@ pub enum Effect {
         /// The reason.
         reason: Refusal,
     },
-    /// This node no longer leads `term`. Entries that it had accepted in that term and not yet applied may
-    /// or may not still be committed.
+    /// This node no longer leads `term`. Entries that it had accepted in that term and not yet
+    /// applied may or may not still be committed.
     LeadershipLost {
         /// The term that it led.
         term: Term,
     },
     /// Role, term or known leader changed.
     StatusChanged(Leadership),
-    /// This member has known no leader for some election timeouts. Reported once for each lost leader.
+    /// This member has known no leader for some election timeouts. Reported once for each lost
+    /// leader.
     Leaderless {
         /// The time since the last leader was lost, or since the node started.
         lasts: Duration,
         /// The reason why the last leader no longer leads.
         reason: LeadershipReason,
     },
-    /// A different membership is in force: its entry was appended, or a later membership was truncated.
+    /// A different membership is in force: its entry was appended, or a later membership was
+    /// truncated.
     MembershipChanged {
         /// The entry of the membership.
         at: LogId,
         /// The membership.
         membership: Arc<Membership>,
     },
-    /// The requested membership change has begun with the entry of this id, and this leader or a later
-    /// one will complete it; or it was rejected.
+    /// The requested membership change has begun with the entry of this id, and this leader or a
+    /// later one will complete it; or it was rejected.
     ChangeAnswered(Result<LogId, ChangeRefusal>),
     /// On a leader: the membership of this entry is committed and has no further goal.
     MembershipSettled {
         /// The entry.
         at: LogId,
     },
-    /// The leadership transfer has ended. Returns the new leader, which is now known to lead, or the
-    /// reason why the transfer failed.
+    /// The leadership transfer has ended. Returns the new leader, which is now known to lead, or
+    /// the reason why the transfer failed.
     TransferEnded(Result<NodeId, TransferError>),
     /// The group records a different incarnation of this node as the voter, and only an operator
     /// can change that. Either an old disk was put back, or the stores were empty and
@@ -176,32 +181,33 @@ pub enum Effect {
         /// The incarnation that has the vote.
         by: Incarnation,
     },
-    /// The membership of this committed entry, which is in force, does not contain this node. It was
-    /// removed from the group, or was not added yet and has lost contact. Reported once. From then on the
-    /// node campaigns only rarely.
+    /// The membership of this committed entry, which is in force, does not contain this node. It
+    /// was removed from the group, or was not added yet and has lost contact. Reported once. From
+    /// then on the node campaigns only rarely.
     Removed {
         /// The entry.
         at: LogId,
     },
-    /// The stores of this node were corrupt and have been rebuilt, or were empty although the group knows
-    /// the node. It has heard a leader and gets the lost data from it. Meanwhile it abstains from
-    /// elections. Reported once.
+    /// The stores of this node were corrupt and have been rebuilt, or were empty although the group
+    /// knows the node. It has heard a leader and gets the lost data from it. Meanwhile it abstains
+    /// from elections. Reported once.
     Rebuilding {
         /// The corruption that was found.
         reason: String,
     },
-    /// The node has all of the lost data, and the group counts its current incarnation like the former one.
+    /// The node has all of the lost data, and the group counts its current incarnation like the
+    /// former one.
     Rebuilt,
-    /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has ignored an
-    /// fsync. The leader sends the entries again. Reported once.
+    /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has
+    /// ignored an fsync. The leader sends the entries again. Reported once.
     LossFound {
         /// The last entry that it had acknowledged.
         acknowledged: LogIndex,
         /// The last entry that it certainly has.
         last: LogIndex,
     },
-    /// On a leader: another node has lost entries that it had acknowledged. Its acknowledgements no longer
-    /// count.
+    /// On a leader: another node has lost entries that it had acknowledged. Its acknowledgements no
+    /// longer count.
     PeerLostEntries {
         /// The node.
         node: NodeId,
@@ -213,7 +219,8 @@ pub enum Effect {
     /// This node has campaigned, and has found out why the group cannot elect a leader. Reported
     /// whenever that reason changes.
     Obstructed(Obstacle),
-    /// On a leader: a member has a different address than the membership says, according to another member.
+    /// On a leader: a member has a different address than the membership says, according to another
+    /// member.
     MemberMoved {
         /// The member that has moved.
         node: NodeId,
@@ -240,12 +247,14 @@ pub struct Write {
     pub purge_through: Option<ChainLink>,
     /// Append these entries.
     pub append: Entries,
-    /// Record that the repair of rebuilt stores is over ([`crate::FormerIncarnations::is_repaired`]).
+    /// Record that the repair of rebuilt stores is over
+    /// ([`crate::FormerIncarnations::is_repaired`]).
     pub repaired: bool,
-    /// Store this recovery epoch in the node's identity. Later writes must not reach the disk before it.
+    /// Store this recovery epoch in the node's identity. Later writes must not reach the disk
+    /// before it.
     pub epoch: Option<RecoveryEpoch>,
-    /// Record why the node stops to protect its data ([`crate::store::ProtectiveStop`]). The core never sets
-    /// this: the node adds it when it stops.
+    /// Record why the node stops to protect its data ([`crate::store::ProtectiveStop`]). The core
+    /// never sets this: the node adds it when it stops.
     pub protective_stop: Option<String>,
 }
 
@@ -273,8 +282,8 @@ pub enum Refusal {
     },
     /// The leader did not confirm the read within two election timeouts.
     TimedOut,
-    /// For two election timeouts, no leader has confirmed that this node's state is recent enough for the
-    /// read.
+    /// For two election timeouts, no leader has confirmed that this node's state is recent enough
+    /// for the read.
     TooStale {
         /// The largest permitted age.
         lag: Duration,

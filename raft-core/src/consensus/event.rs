@@ -24,38 +24,39 @@ pub enum Event {
     Received(Message),
     /// Every [`super::Write`] through this sequence is durable.
     Persisted(Sequence),
-    /// Commands were proposed on this node, in this order and under these conditions. The same step answers
-    /// all of them, in order: each [`super::Effect::Accepted`], [`super::Effect::Refused`] and
-    /// [`super::Effect::Forwarded`] answers the next ones.
+    /// Commands were proposed on this node, in this order and under these conditions. The same step
+    /// answers all of them, in order: each [`super::Effect::Accepted`], [`super::Effect::Refused`]
+    /// and [`super::Effect::Forwarded`] answers the next ones.
     Proposed(Conditions, Vec<Proposal>),
     /// This leader's state machine has responded to commands that another node had forwarded
-    /// ([`super::Effect::TakenFrom`]). The core sends the responses to that node, which then need not wait
-    /// for its own state machine.
+    /// ([`super::Effect::TakenFrom`]). The core sends the responses to that node, which then need
+    /// not wait for its own state machine.
     Responded {
         /// The node that forwarded them.
         to: NodeId,
         /// The entries, each with its response.
         responses: Vec<(LogId, Bytes)>,
     },
-    /// Linearizable reads were requested on this node. Each is answered by [`super::Effect::ReadReady`] or
-    /// [`super::Effect::ReadFailed`].
+    /// Linearizable reads were requested on this node. Each is answered by
+    /// [`super::Effect::ReadReady`] or [`super::Effect::ReadFailed`].
     ReadsRequested(Vec<ReadId>),
-    /// As [`Event::ReadsRequested`], but a leader with a lease confirms them without a round of heartbeats.
-    /// This is so on the leader itself, and also if this node asks the leader.
+    /// As [`Event::ReadsRequested`], but a leader with a lease confirms them without a round of
+    /// heartbeats. This is so on the leader itself, and also if this node asks the leader.
     LeaseReadsRequested(Vec<ReadId>),
-    /// As [`Event::ReadsRequested`], for reads that also return the group's time, which is the time of the
-    /// last applied entry. That entry must not be older than this duration when the reads are served.
+    /// As [`Event::ReadsRequested`], for reads that also return the group's time, which is the time
+    /// of the last applied entry. That entry must not be older than this duration when the reads
+    /// are served.
     TimedReadsRequested(Vec<ReadId>, Duration),
-    /// As [`Event::ReadsRequested`], but the reads need to see only entries that were committed this long ago
-    /// or earlier. Answered at once if this node has applied all of those.
+    /// As [`Event::ReadsRequested`], but the reads need to see only entries that were committed
+    /// this long ago or earlier. Answered at once if this node has applied all of those.
     BoundedReadsRequested(Vec<ReadId>, Duration),
-    /// Reads that need to see everything through this index, and nothing later. No leader is asked. Answered
-    /// as [`Event::ReadsRequested`].
+    /// Reads that need to see everything through this index, and nothing later. No leader is asked.
+    /// Answered as [`Event::ReadsRequested`].
     AppliedAwaited(Vec<ReadId>, LogIndex),
     /// The state machine has applied everything through this index.
     Applied(LogIndex),
-    /// Entries that [`super::Effect::Fetch`] requested. They begin at the start of its range. There is at
-    /// least one, and there may be fewer than the range has.
+    /// Entries that [`super::Effect::Fetch`] requested. They begin at the start of its range. There
+    /// is at least one, and there may be fewer than the range has.
     Fetched {
         /// The reader that requested them.
         reader: Reader,
@@ -95,7 +96,8 @@ pub enum Event {
     SnapshotSent {
         /// The receiver.
         to: NodeId,
-        /// The term of [`super::Effect::SendSnapshot`]. Results from an earlier leadership are ignored.
+        /// The term of [`super::Effect::SendSnapshot`]. Results from an earlier leadership are
+        /// ignored.
         term: Term,
         /// The snapshot's last entry.
         last: LogId,
@@ -109,7 +111,8 @@ pub enum Event {
         /// The snapshot's last entry.
         last: LogId,
     },
-    /// A snapshot could not be sent because it cannot be read on this node: it is corrupt or missing.
+    /// A snapshot could not be sent because it cannot be read on this node: it is corrupt or
+    /// missing.
     SnapshotUnreadable {
         /// The receiver.
         to: NodeId,
@@ -129,8 +132,8 @@ pub enum Event {
     TransferRequested(TransferTarget),
     /// An operator or a test requests an election.
     CampaignRequested,
-    /// A member has told this node a different address than the one in the membership. A follower reports it to
-    /// the leader.
+    /// A member has told this node a different address than the one in the membership. A follower
+    /// reports it to the leader.
     MemberMoved {
         /// The member.
         node: NodeId,
@@ -151,7 +154,8 @@ pub struct Conditions {
     pub expected_term: Option<Term>,
     /// If this node does not lead, forward them to its leader.
     pub forward: bool,
-    /// Reject all that follow a rejected one, and forward only one message, so that the log gets a prefix of them.
+    /// Reject all that follow a rejected one, and forward only one message, so that the log gets a
+    /// prefix of them.
     pub in_order: bool,
 }
 

@@ -1,6 +1,6 @@
-//! The conditions that hold in every state ([`Raft::check_state`]), and those that hold between the states
-//! before and after a step ([`check_step`]). Tests check both after every step. The second check is cheap,
-//! and runs in production too.
+//! The conditions that hold in every state ([`Raft::check_state`]), and those that hold between the
+//! states before and after a step ([`check_step`]). Tests check both after every step. The second
+//! check is cheap, and runs in production too.
 
 use super::Raft;
 use super::state::role::Role;
@@ -88,8 +88,8 @@ pub(super) fn check_step(before: &Mark, raft: &Raft) {
 }
 
 impl Raft {
-    /// Checks the conditions that hold in every state. For tests, simulators and fuzzers: it reads the
-    /// whole state and is not cheap.
+    /// Checks the conditions that hold in every state. For tests, simulators and fuzzers: it reads
+    /// the whole state and is not cheap.
     ///
     /// # Panics
     /// If one is violated, with the values.

@@ -1,13 +1,14 @@
 //! The protocol as a pure function: state, time and event in, state and effects out.
 //!
-//! It uses no clock, thread, IO, async code, hash order or unseeded random numbers. The node, the scenario
-//! tests, the simulator and the model check all call [`Raft::step`], and the same inputs always give the same
-//! outputs. Applications use [`Node`](crate::node::Node) instead.
+//! It uses no clock, thread, IO, async code, hash order or unseeded random numbers. The node, the
+//! scenario tests, the simulator and the model check all call [`Raft::step`], and the same inputs
+//! always give the same outputs. Applications use [`Node`](crate::node::Node) instead.
 //!
 //! # Source layout
 //!
-//! Begin with `step.rs`, which dispatches each `event` and returns the `effect`s. `state/` has the data, and
-//! `all_roles.rs` and `transitions.rs` what every role does with it. Each other folder can be read alone.
+//! Begin with `step.rs`, which dispatches each `event` and returns the `effect`s. `state/` has the
+//! data, and `all_roles.rs` and `transitions.rs` what every role does with it. Each other folder
+//! can be read alone.
 //!
 //! | decision | file | function |
 //! |---|---|---|
@@ -23,11 +24,12 @@
 //!
 //! # Conventions
 //!
-//! - "Rule 12" in a comment is a number in `tests/tidy/rules.md`, which also names the tests of each rule.
-//!   "The thesis" is Diego Ongaro's *Consensus: Bridging Theory and Practice*.
-//! - [`Raft`] has two parts, `NodeState` and `Role`. So a function of a role gets the other part as an
-//!   argument, `state`. All functions add their effects to `out`.
-//! - Functions are named `on_` if they handle an event or a message, and `note_` if they record something.
+//! - "Rule 12" in a comment is a number in `tests/tidy/rules.md`, which also names the tests of
+//!   each rule. "The thesis" is Diego Ongaro's *Consensus: Bridging Theory and Practice*.
+//! - [`Raft`] has two parts, `NodeState` and `Role`. So a function of a role gets the other part as
+//!   an argument, `state`. All functions add their effects to `out`.
+//! - Functions are named `on_` if they handle an event or a message, and `note_` if they record
+//!   something.
 
 mod all_roles;
 pub(crate) mod checker_view;
@@ -99,16 +101,16 @@ pub struct Setup {
     /// The latest command version that the node's state machine knows
     /// ([`CommandVersions::latest`](crate::state_machine::CommandVersions::latest)).
     pub command_version: u16,
-    /// The seed of random numbers. It must differ between nodes, because otherwise they campaign at the same
-    /// time in every election. It must also differ between two starts of one node, because the core numbers
-    /// its requests from a random start: a late reply to a request from before a restart must not fit a new
-    /// one.
+    /// The seed of random numbers. It must differ between nodes, because otherwise they campaign at
+    /// the same time in every election. It must also differ between two starts of one node, because
+    /// the core numbers its requests from a random start: a late reply to a request from before a
+    /// restart must not fit a new one.
     pub seed: u64,
 }
 
 impl Raft {
-    /// A follower with the contents of its disk. `applied` is the index through which the state machine has
-    /// applied the log: the end of its snapshot, or what it has stored itself.
+    /// A follower with the contents of its disk. `applied` is the index through which the state
+    /// machine has applied the log: the end of its snapshot, or what it has stored itself.
     pub fn new(setup: Setup, recovery: Recovery, applied: LogIndex, now: Timestamp) -> Self {
         // Everything that the state machine contains is committed (rule 45).
         let committed = recovery.committed().max(applied);

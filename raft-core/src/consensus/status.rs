@@ -133,7 +133,8 @@ impl Raft {
         }
     }
 
-    /// The end of this leader's lease, and the last time as of which this node has applied every commit.
+    /// The end of this leader's lease, and the last time as of which this node has applied every
+    /// commit.
     pub(crate) fn read_limits(&self) -> (Option<Timestamp>, Option<Timestamp>) {
         let leader = self.role.as_leader();
         let lease_end = leader.and_then(|leader| leader.lease_end(&self.state));

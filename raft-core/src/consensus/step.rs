@@ -21,9 +21,9 @@ use crate::report::{
 use crate::time::Timestamp;
 
 impl Raft {
-    /// Handles one event, and adds the resulting effects to `effects`. Execute them in order. `now` is the
-    /// current time; an earlier time than that of the last step is ignored. After [`Effect::Halt`] every
-    /// further event is ignored.
+    /// Handles one event, and adds the resulting effects to `effects`. Execute them in order. `now`
+    /// is the current time; an earlier time than that of the last step is ignored. After
+    /// [`Effect::Halt`] every further event is ignored.
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Effects) {
         if self.state.halted {
             return;
@@ -85,7 +85,8 @@ impl Raft {
             Event::Fetched {
                 reader, entries, ..
             } => self.on_fetched(reader, entries, out),
-            // A snapshot has replaced the entries, so the reader continues as if none had been read.
+            // A snapshot has replaced the entries, so the reader continues as if none had been
+            // read.
             Event::FetchPurged { reader } => self.on_fetched(reader, Vec::new(), out),
             Event::DiskSpaceChanged { is_full } => self.on_disk_space_changed(is_full, out),
             Event::SnapshotTaken(meta) => {
@@ -124,8 +125,8 @@ impl Raft {
         }
     }
 
-    /// Calls `act` if this node leads. For events that another role ignores: they answer requests of a
-    /// leadership that is over.
+    /// Calls `act` if this node leads. For events that another role ignores: they answer requests
+    /// of a leadership that is over.
     fn if_leader(&mut self, act: impl FnOnce(&mut Leader, &mut NodeState)) {
         if let Role::Leader(leader) = &mut self.role {
             act(leader, &mut self.state);
@@ -145,8 +146,8 @@ impl Raft {
         });
     }
 
-    /// Calls `act` if this node leads and the reply may be used, because it comes from the latest incarnation
-    /// of the sender. `round` is set if it is the reply to a heartbeat.
+    /// Calls `act` if this node leads and the reply may be used, because it comes from the latest
+    /// incarnation of the sender. `round` is set if it is the reply to a heartbeat.
     pub(super) fn on_reply(
         &mut self,
         sender: Replica,
@@ -177,8 +178,8 @@ impl Raft {
         self.state.consider_snapshot(out);
     }
 
-    /// The index after which entries must not be purged, because followers need them. Without followers there
-    /// is no such index, and every entry may be purged.
+    /// The index after which entries must not be purged, because followers need them. Without
+    /// followers there is no such index, and every entry may be purged.
     fn needed_after(&self) -> LogIndex {
         let leader = self.role.as_leader();
         leader.map_or(LogIndex::new(u64::MAX), |leader| {
@@ -188,8 +189,8 @@ impl Raft {
 
     fn on_time_passed(&mut self, out: &mut Effects) {
         let now = self.state.now;
-        // For the first step after a start: the entries that were committed before it can be applied at once,
-        // without a leader.
+        // For the first step after a start: the entries that were committed before it can be
+        // applied at once, without a leader.
         self.state.pump_apply(out);
 
         if let Some(deadline) = self.state.timers.take_due(Timer::Election, now) {
@@ -228,9 +229,9 @@ impl Raft {
         }
     }
 
-    /// Handles a message in this order: drops it if it is for another node or group, decides about its term,
-    /// and passes it to the role. Only pre-votes, and requests for a vote that are ignored, do not raise this
-    /// node's term.
+    /// Handles a message in this order: drops it if it is for another node or group, decides about
+    /// its term, and passes it to the role. Only pre-votes, and requests for a vote that are
+    /// ignored, do not raise this node's term.
     fn on_message(&mut self, message: Message, out: &mut Effects) {
         let state = &mut self.state;
         let from = message.from;
@@ -306,7 +307,8 @@ impl Raft {
                 self.on_removal(*at, out);
                 return;
             }
-            // Replies to questions of an earlier term, and orders of its leader, are ignored (rule 19).
+            // Replies to questions of an earlier term, and orders of its leader, are ignored (rule
+            // 19).
             Body::PreVote { .. }
             | Body::PreVoteReply { .. }
             | Body::VoteReply { .. }
@@ -447,8 +449,8 @@ impl Raft {
         });
     }
 
-    /// Commands were proposed on this node. A leader appends them. Any other node forwards them to its
-    /// leader if the conditions allow it.
+    /// Commands were proposed on this node. A leader appends them. Any other node forwards them to
+    /// its leader if the conditions allow it.
     fn on_proposed(&mut self, conditions: Conditions, batch: Vec<Proposal>, out: &mut Effects) {
         let leader = self.leader();
         let current = self.state.term();
@@ -496,8 +498,9 @@ impl Raft {
         }
     }
 
-    /// Tells the leader the new address of a member. The member itself may be unable to do so, because it may
-    /// not know the leader's address. So it connects to all members, and they tell the leader.
+    /// Tells the leader the new address of a member. The member itself may be unable to do so,
+    /// because it may not know the leader's address. So it connects to all members, and they tell
+    /// the leader.
     fn pass_on_address(&self, node: NodeId, address: String, out: &mut Effects) {
         if let Some(leader) = self.leader().filter(|leader| *leader != self.state.id) {
             let body = Body::MemberMoved { node, address };
@@ -533,8 +536,9 @@ impl Raft {
         }
     }
 
-    /// A read index is that of an entry of the leader's term. If this node has committed a different entry
-    /// there, its state machine has a different history, and must not serve the read.
+    /// A read index is that of an entry of the leader's term. If this node has committed a
+    /// different entry there, its state machine has a different history, and must not serve the
+    /// read.
     fn on_read_reply(
         &mut self,
         from: NodeId,

@@ -21,12 +21,12 @@ use crate::time::ClusterTime;
 
 /// Collects the stored data in order, and checks that the parts fit together.
 ///
-/// Begin with [`Recovery::new`], and pass every entry that the log store has to [`Recovery::replay`], in
-/// order.
+/// Begin with [`Recovery::new`], and pass every entry that the log store has to
+/// [`Recovery::replay`], in order.
 ///
-/// The newest snapshot may end after the log, or at an index where the log has a different entry. This happens if
-/// the node stopped while it was installing a snapshot from its leader. In that case first purge the stored
-/// log through the last entry of the snapshot.
+/// The newest snapshot may end after the log, or at an index where the log has a different entry.
+/// This happens if the node stopped while it was installing a snapshot from its leader. In that
+/// case first purge the stored log through the last entry of the snapshot.
 #[derive(Clone, Debug)]
 pub struct Recovery {
     pub(super) hard_state: HardState,
@@ -74,8 +74,8 @@ impl Recovery {
 
         let header = snapshot.as_ref().map(|meta| &meta.header);
         let time = header.map_or(ClusterTime::ZERO, |header| header.time);
-        // The log may still have entries that the snapshot replaces, with older memberships. `replay` skips
-        // those.
+        // The log may still have entries that the snapshot replaces, with older memberships.
+        // `replay` skips those.
         let base = header.map(|header| (header.membership_at, Arc::clone(&header.membership)));
         let mut log = LogView::new(purged, time, config.cached_bytes_max);
         log.set_base_version(header.map_or(0, |header| header.command_version));
@@ -100,8 +100,8 @@ impl Recovery {
         })
     }
 
-    /// Sets the former incarnations of the node, if its stores record any because they were rebuilt or were
-    /// empty.
+    /// Sets the former incarnations of the node, if its stores record any because they were rebuilt
+    /// or were empty.
     #[must_use]
     pub fn after(mut self, former: Option<FormerIncarnations>) -> Self {
         self.former = former;
@@ -115,8 +115,8 @@ impl Recovery {
         self
     }
 
-    /// Keeps no entry in memory if the log is larger than `log_bytes_max`. Even its last ones could hold on to a whole read
-    /// buffer of the store.
+    /// Keeps no entry in memory if the log is larger than `log_bytes_max`. Even its last ones could
+    /// hold on to a whole read buffer of the store.
     pub(crate) fn caching_only_up_to(mut self, log_bytes_max: u64) -> Self {
         self.cached_log_bytes_max = log_bytes_max;
         self
@@ -155,7 +155,8 @@ impl Recovery {
             self.restored_at = entry.index();
         }
         match EntryKind::of(&entry) {
-            // Findings concern a committed entry, so they are true even if their own entry is never committed.
+            // Findings concern a committed entry, so they are true even if their own entry is never
+            // committed.
             EntryKind::Verification(VerificationEntry::Findings(findings)) => {
                 findings.update(&mut self.findings);
             }
@@ -182,8 +183,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// Adds the next entries of the stored log by their outline. The entry before them was replayed, and the entry after
-    /// them must be: its checksum chain proves that the outline belongs to this log.
+    /// Adds the next entries of the stored log by their outline. The entry before them was
+    /// replayed, and the entry after them must be: its checksum chain proves that the outline
+    /// belongs to this log.
     pub(crate) fn skip(&mut self, entries: &[OutlinedEntry]) {
         self.log.append_outlined(entries);
         if !entries.is_empty() {
@@ -191,7 +193,8 @@ impl Recovery {
         }
     }
 
-    /// The last entry that changes the state, if no complete comparison of the members follows it in the log.
+    /// The last entry that changes the state, if no complete comparison of the members follows it
+    /// in the log.
     pub(crate) fn uncompared_change(&self) -> Option<LogIndex> {
         let complete = self
             .findings
@@ -201,7 +204,8 @@ impl Recovery {
         (self.changed_at > compared_at).then_some(self.changed_at)
     }
 
-    /// After the last entry: sets the snapshot that this node appends as a leader, if the log lacks the group's first state.
+    /// After the last entry: sets the snapshot that this node appends as a leader, if the log lacks
+    /// the group's first state.
     pub(crate) fn offer_first_state(&mut self, snapshot: Bytes) {
         self.first_state = Some(Box::new(OwnFirstState {
             snapshot,
@@ -209,8 +213,9 @@ impl Recovery {
         }));
     }
 
-    /// The index through which everything is known to be committed. Each entry contains the commit index of
-    /// its leader at the time when it was created, and a snapshot contains only committed entries.
+    /// The index through which everything is known to be committed. Each entry contains the commit
+    /// index of its leader at the time when it was created, and a snapshot contains only committed
+    /// entries.
     pub fn committed(&self) -> LogIndex {
         let snapshot = self.snapshot.as_ref().map(|meta| meta.id().index);
         self.committed.max(snapshot.unwrap_or_default())

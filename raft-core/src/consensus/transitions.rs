@@ -41,8 +41,9 @@ impl Raft {
     /// Becomes a follower in `term`, which is the current term or a later one, and of its leader,
     /// if known.
     ///
-    /// A running election timer continues. It is restarted only when this node hears a leader or grants its
-    /// vote (rule 60). A leader and a delegated follower have no running one, so it is started here.
+    /// A running election timer continues. It is restarted only when this node hears a leader or
+    /// grants its vote (rule 60). A leader and a delegated follower have no running one, so it is
+    /// started here.
     pub(super) fn become_follower(
         &mut self,
         term: Term,
@@ -76,8 +77,8 @@ impl Raft {
         }
     }
 
-    /// Asks every voter whether it would vote for this node in the next term. No node changes its term or
-    /// vote until a majority agrees.
+    /// Asks every voter whether it would vote for this node in the next term. No node changes its
+    /// term or vote until a majority agrees.
     pub(super) fn become_pre_candidate(&mut self, out: &mut Effects) {
         assert!(
             !matches!(self.role, Role::Leader(_)),
@@ -94,9 +95,10 @@ impl Raft {
         self.count_pre_vote(self.state.own(), true, out);
     }
 
-    /// Begins a new term as a candidate. `ordered_by` is the leader that transfers its leadership to this
-    /// node, if there is one. No vote is requested before term and vote are durable. Otherwise this node
-    /// could forget them in a restart, and lead the same term twice with two logs (rule 9).
+    /// Begins a new term as a candidate. `ordered_by` is the leader that transfers its leadership
+    /// to this node, if there is one. No vote is requested before term and vote are durable.
+    /// Otherwise this node could forget them in a restart, and lead the same term twice with two
+    /// logs (rule 9).
     pub(super) fn become_candidate(&mut self, ordered_by: Option<NodeId>, out: &mut Effects) {
         assert!(
             !matches!(self.role, Role::Leader(_)),
@@ -114,16 +116,17 @@ impl Raft {
         self.solicit_votes_when_durable(out);
     }
 
-    /// Begins to lead the term in which this node was a candidate. The leader appends a first entry of that
-    /// term, because only with such an entry it can commit the entries of earlier terms (thesis §3.6.2,
-    /// §6.4).
+    /// Begins to lead the term in which this node was a candidate. The leader appends a first entry
+    /// of that term, because only with such an entry it can commit the entries of earlier terms
+    /// (thesis §3.6.2, §6.4).
     pub(super) fn become_leader(&mut self, out: &mut Effects) {
         let Some(tally) = self.role.candidacy() else {
             let role = self.role.name().as_str();
             unreachable!("only a candidate becomes leader, not a {role}");
         };
         self.state.timers.stop(Timer::Election);
-        // The order matters: `note_predecessor` needs the former leader, which `note_leader` replaces.
+        // The order matters: `note_predecessor` needs the former leader, which `note_leader`
+        // replaces.
         let predecessor = self.state.note_predecessor();
         self.state.note_leader(self.state.id);
         self.state.forwards.begin_term(self.state.term());

@@ -9,8 +9,8 @@ use super::{Entries, Entry};
 use crate::collections::queue::{ShortQueue, pop_front_if};
 use crate::id::LogIndex;
 
-/// Consecutive entries, in the batches in which they were appended. A reader usually wants exactly one of
-/// them, and then shares its memory.
+/// Consecutive entries, in the batches in which they were appended. A reader usually wants exactly
+/// one of them, and then shares its memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batches {
     batches: ShortQueue<Batch>,
@@ -165,8 +165,8 @@ impl Batches {
         }
     }
 
-    /// The entries of `range` from its start on: as many as fit into `bytes_max`, but at least one. None if
-    /// the first is not here.
+    /// The entries of `range` from its start on: as many as fit into `bytes_max`, but at least one.
+    /// None if the first is not here.
     pub(crate) fn read(&self, range: &Range<LogIndex>, bytes_max: usize) -> Entries {
         let (at, skipped) = self.find(range.start);
         let is_here = self.first().is_some_and(|first| first <= range.start);
@@ -199,11 +199,12 @@ impl Batches {
         part
     }
 
-    /// The position of the first batch that ends at or after `index`, and the number of its entries before
-    /// `index`.
+    /// The position of the first batch that ends at or after `index`, and the number of its entries
+    /// before `index`.
     fn find(&self, index: LogIndex) -> (usize, usize) {
         let ends_before = |batch: &Batch| batch.last < index;
-        // Most calls want one of the newest batches, and a binary search would miss the cache at each step.
+        // Most calls want one of the newest batches, and a binary search would miss the cache at
+        // each step.
         let mut newest = (0..self.batches.len()).rev().take(SCANNED_MAX);
         let at = match newest.find(|at| self.batches.get(*at).is_some_and(ends_before)) {
             Some(before) => before + 1,
@@ -222,8 +223,8 @@ impl Batch {
     }
 }
 
-/// The same entries have the same hash, whatever the batches are. Checksums are chained, so hashing the last
-/// entry is enough.
+/// The same entries have the same hash, whatever the batches are. Checksums are chained, so hashing
+/// the last entry is enough.
 impl Hash for Batches {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.first(), self.bytes, self.last()).hash(state);

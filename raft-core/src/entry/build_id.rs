@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Identifies a build of a program. Two processes with the same one give every command the same result.
+/// Identifies a build of a program. Two processes with the same one give every command the same
+/// result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BuildId(u64);
 

@@ -3,7 +3,8 @@
 use crate::codec::CodecError;
 use crate::id::LogId;
 
-/// A record that is corrupt or of an unknown format. A missing record is never reported as this error.
+/// A record that is corrupt or of an unknown format. A missing record is never reported as this
+/// error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {

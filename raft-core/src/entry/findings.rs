@@ -59,7 +59,8 @@ pub struct Healed {
     pub index: LogIndex,
     /// The member.
     pub node: NodeId,
-    /// The absolute path of the file, on that member's machine, with the snapshot of its former state.
+    /// The absolute path of the file, on that member's machine, with the snapshot of its former
+    /// state.
     pub copy: String,
     /// The last entry that the copy includes.
     pub copied_at: LogIndex,
@@ -100,7 +101,8 @@ impl Conclusion {
         self.has_faulty_digest || !self.healed.is_empty()
     }
 
-    /// Adds a healing. The member's first one stays, because its copy has the state from before any healing.
+    /// Adds a healing. The member's first one stays, because its copy has the state from before any
+    /// healing.
     pub(crate) fn record(&mut self, healed: Healed) {
         let positions = self.healed.iter().enumerate();
         let mut own = positions.filter(|(_, earlier)| earlier.node == healed.node);

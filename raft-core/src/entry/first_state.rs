@@ -23,11 +23,13 @@ pub struct FirstStatePart {
     pub(crate) data: Bytes,
 }
 
-/// The bytes of an entry's payload that are not the part's data: its own header, and that of a skippable entry.
+/// The bytes of an entry's payload that are not the part's data: its own header, and that of a
+/// skippable entry.
 const OVERHEAD_BYTES: usize = 16 + 17;
 
 impl FirstStatePart {
-    /// Splits a snapshot into parts whose payloads have at most `bytes_max` bytes. An empty snapshot has one part too.
+    /// Splits a snapshot into parts whose payloads have at most `bytes_max` bytes. An empty
+    /// snapshot has one part too.
     pub(crate) fn split(state: &Bytes, bytes_max: usize) -> impl Iterator<Item = Self> {
         let step = bytes_max.saturating_sub(OVERHEAD_BYTES).max(1);
         let offsets = (0..state.len().max(1)).step_by(step);

@@ -2,7 +2,8 @@
 
 /// The size of a record's header.
 pub const HEADER_BYTES: usize = CHECK_AT + 4;
-/// The version of new entries. This build also reads version 1, and sends such entries as version 3.
+/// The version of new entries. This build also reads version 1, and sends such entries as version
+/// 3.
 pub const RECORD_VERSION: u8 = 2;
 
 pub(super) const COMMAND_VERSION_AT: usize = 2;

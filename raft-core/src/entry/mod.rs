@@ -277,7 +277,7 @@ impl Entry {
     }
 
     /// The position after which the log continues, if this entry ends a restore with a
-    /// [jump](Restoration::Jump) over unused indexes. `None` for any other entry.
+    /// jump over unused indexes. `None` for any other entry.
     ///
     /// The position has this entry's term and checksum. Its index is after the backup's, and at
     /// least 2³² after this entry's.
@@ -448,8 +448,8 @@ impl Entry {
         })
     }
 
-    /// The payload length that an intact header announces. Every format has it in the same place, so a store finds the
-    /// end of a record that this build cannot decode.
+    /// The payload length that an intact header announces. Every format has it in the same place,
+    /// so a store finds the end of a record that this build cannot decode.
     ///
     /// # Errors
     /// [`RecordError::Header`] if the header is corrupt.

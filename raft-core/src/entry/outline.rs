@@ -8,9 +8,10 @@ use crate::id::LogIndex;
 
 /// The checksums and sizes of consecutive stored entries: 12 bytes of memory for each.
 ///
-/// A starting node needs no more than that of most entries. A store that verifies its log anyway can collect an outline
-/// meanwhile, and return it from [`LogStore::outline`](crate::store::LogStore::outline). The node then reads only the
-/// entries that are not commands, those at which the term or the command version changes, and a few others.
+/// A starting node needs no more than that of most entries. A store that verifies its log anyway
+/// can collect an outline meanwhile, and return it from
+/// [`LogStore::outline`](crate::store::LogStore::outline). The node then reads only the entries
+/// that are not commands, those at which the term or the command version changes, and a few others.
 ///
 /// The default outline is empty, and lets the node read everything.
 #[derive(Clone, Debug, Default)]
@@ -32,11 +33,11 @@ pub(crate) struct OutlinedEntry {
 }
 
 impl LogOutline {
-    /// Verifies and adds the records that are stored from the index `first` on, one right after the other in `records`.
-    /// They replace the entries that were added with that index or a later one.
+    /// Verifies and adds the records that are stored from the index `first` on, one right after the
+    /// other in `records`. They replace the entries that were added with that index or a later one.
     ///
-    /// A gap, or a record that is not intact, removes the earlier entries from the outline. So the node reads the log
-    /// itself, and reports the corruption.
+    /// A gap, or a record that is not intact, removes the earlier entries from the outline. So the
+    /// node reads the log itself, and reports the corruption.
     pub fn add(&mut self, first: LogIndex, mut records: &[u8]) {
         match self.position(first) {
             Some(kept) => self.entries.truncate(kept),
@@ -58,20 +59,22 @@ impl LogOutline {
         }
     }
 
-    /// The checksum of the entry at `index`, as in its [link](super::Entry::link). `None` if it is not in the outline.
+    /// The checksum of the entry at `index`, as in its [link](super::Entry::link). `None` if it is
+    /// not in the outline.
     pub fn checksum(&self, index: LogIndex) -> Option<u32> {
         Some(self.entries.get(self.position(index)?)?.checksum)
     }
 
-    /// The entries at the beginning of `range` that need not be read, if the entries before and after them are read.
+    /// The entries at the beginning of `range` that need not be read, if the entries before and
+    /// after them are read.
     pub(crate) fn skippable(&self, range: &Range<LogIndex>) -> &[OutlinedEntry] {
         let entries = self.within(range);
         let count = entries.windows(2).take_while(|two| is_skippable(two));
         entries.get(..count.count()).unwrap_or_default()
     }
 
-    /// The first entry of `range` that is [skippable](Self::skippable). `None` if there is none, or if the outline does
-    /// not contain the beginning of `range`.
+    /// The first entry of `range` that is [skippable](Self::skippable). `None` if there is none, or
+    /// if the outline does not contain the beginning of `range`.
     pub(crate) fn first_skippable(&self, range: &Range<LogIndex>) -> Option<LogIndex> {
         let at = self.within(range).windows(2).position(is_skippable)?;
         Some(range.start.plus(at as u64))
@@ -99,8 +102,9 @@ impl LogOutline {
 }
 
 impl Fields {
-    /// Whether this is a command right after `previous`, of the same term and version, whose time and commit index are
-    /// not lower. In a sequence of such entries, the last one tells a starting node all that the others would.
+    /// Whether this is a command right after `previous`, of the same term and version, whose time
+    /// and commit index are not lower. In a sequence of such entries, the last one tells a starting
+    /// node all that the others would.
     fn continues(&self, previous: &Self) -> bool {
         self.kind == KIND_COMMAND
             && self.id.index == previous.id.index.next()
@@ -117,7 +121,8 @@ fn is_skippable(neighbours: &[OutlinedEntry]) -> bool {
     neighbours.iter().all(|entry| entry.continues)
 }
 
-/// Takes the first record, and returns its header and size. `None` unless it is the intact record of the entry `index`.
+/// Takes the first record, and returns its header and size. `None` unless it is the intact record
+/// of the entry `index`.
 fn take_record(records: &mut &[u8], index: LogIndex) -> Option<(Fields, u32)> {
     let (header, rest) = records.split_first_chunk()?;
     let mut fields = Fields::verified(header).ok()?;

@@ -39,8 +39,8 @@ pub struct FormerIncarnations {
 const EARLIER_MAX: usize = 16;
 
 impl FormerIncarnations {
-    /// Describes corrupt stores that belonged to `identity` and held the record `before`. Each is `None` if
-    /// it cannot be read, or was never there.
+    /// Describes corrupt stores that belonged to `identity` and held the record `before`. Each is
+    /// `None` if it cannot be read, or was never there.
     pub fn new(
         identity: Option<Identity>,
         before: Option<Self>,
@@ -66,7 +66,8 @@ impl FormerIncarnations {
         }
     }
 
-    /// The record of a node that starts on empty stores. If the group knows the node, it has lost its disk.
+    /// The record of a node that starts on empty stores. If the group knows the node, it has lost
+    /// its disk.
     pub fn of_empty_stores() -> Self {
         Self {
             stores_were_empty: true,

@@ -72,15 +72,17 @@ impl Host {
 }
 
 impl HostBuilder {
-    /// The cluster. Default: the one named `default`. Hosts of different clusters reject each other, and each other's stores.
+    /// The cluster. Default: the one named `default`. Hosts of different clusters reject each
+    /// other, and each other's stores.
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.identity.cluster = cluster;
         self
     }
 
-    /// The settings with which every replica starts. Default: [`Config::default`]. The timeouts, the heartbeat interval and
-    /// the disk reserve belong to the host; [`Node::set_config`](crate::node::Node::set_config) changes the others for one
-    /// group. All hosts should have the same timings.
+    /// The settings with which every replica starts. Default: [`Config::default`]. The timeouts,
+    /// the heartbeat interval and the disk reserve belong to the host;
+    /// [`Node::set_config`](crate::node::Node::set_config) changes the others for one group. All
+    /// hosts should have the same timings.
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
         self
@@ -92,8 +94,8 @@ impl HostBuilder {
         self
     }
 
-    /// Runs the event loop and the transport on this runtime. Default: on a thread of the host's own, so that a busy
-    /// application cannot delay heartbeats. Stop the host before the runtime.
+    /// Runs the event loop and the transport on this runtime. Default: on a thread of the host's
+    /// own, so that a busy application cannot delay heartbeats. Stop the host before the runtime.
     pub fn runtime(mut self, runtime: Handle) -> Self {
         self.runtime = Some(runtime);
         self
@@ -113,8 +115,8 @@ impl HostBuilder {
     /// be called on any executor. If the future is dropped, the host shuts down.
     ///
     /// # Errors
-    /// [`StartError`], with the remedy. A failed start loses no stored data, and drops the store and the transport before it
-    /// returns.
+    /// [`StartError`], with the remedy. A failed start loses no stored data, and drops the store
+    /// and the transport before it returns.
     pub async fn start(self) -> Result<Host, StartError> {
         self.config.validate()?;
         self.limits.validate()?;
@@ -181,8 +183,9 @@ pub fn host_with_ledger(mut builder: HostBuilder, ledger: Arc<BuildLedger>) -> H
     builder
 }
 
-/// Starts a host as one task of the current runtime, for a store and machines that never block. On a runtime with one thread
-/// and a paused clock, `seed` determines all that the host does. Aborting the task is a crash.
+/// Starts a host as one task of the current runtime, for a store and machines that never block. On
+/// a runtime with one thread and a paused clock, `seed` determines all that the host does. Aborting
+/// the task is a crash.
 ///
 /// # Errors
 /// As [`HostBuilder::start`].

@@ -35,8 +35,9 @@ impl Host {
     /// is deleted again when it learns that.
     ///
     /// # Errors
-    /// [`GroupError::UnknownCopy`], [`GroupError::TooMany`], and [`GroupError::CopyUnchanged`] if the host has a replica that may
-    /// have data, the copy is corrupt, or the disk is full. After [`GroupError::NotStarted`] the replica is back, and stopped.
+    /// [`GroupError::UnknownCopy`], [`GroupError::TooMany`], and [`GroupError::CopyUnchanged`] if
+    /// the host has a replica that may have data, the copy is corrupt, or the disk is full. After
+    /// [`GroupError::NotStarted`] the replica is back, and stopped.
     #[doc(alias = "undelete")]
     pub async fn bring_back(&self, group: GroupId, number: u64) -> Result<Node, GroupError> {
         self.change(group, Awaited::Started, move |groups| {
@@ -51,14 +52,16 @@ impl Host {
     /// **Erases a [copy](Host::copies) permanently**, before it expires.
     ///
     /// # Errors
-    /// [`GroupError::UnknownCopy`], and [`GroupError::CopyUnchanged`] if it is in use or its files cannot be removed.
+    /// [`GroupError::UnknownCopy`], and [`GroupError::CopyUnchanged`] if it is in use or its files
+    /// cannot be removed.
     pub async fn drop_copy(&self, group: GroupId, number: u64) -> Result<(), GroupError> {
         self.call(move |groups, reply| groups.drop_copy(group, number, reply))
             .await?
     }
 
-    /// As [`Host::discard`], but **without a copy, so the data is lost permanently**. For a replica that
-    /// [could not be set aside](GroupError::NotSetAside). If it was removed or destroyed, its tombstone still says so.
+    /// As [`Host::discard`], but **without a copy, so the data is lost permanently**. For a replica
+    /// that [could not be set aside](GroupError::NotSetAside). If it was removed or destroyed, its
+    /// tombstone still says so.
     ///
     /// # Errors
     /// As [`Host::discard`].

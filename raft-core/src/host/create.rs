@@ -31,7 +31,8 @@ impl Host {
     /// other members create their replicas automatically, and a host starts all its stored replicas
     /// whenever it starts.
     ///
-    /// The first election needs every initial voter. If the future is dropped, the group may still be created.
+    /// The first election needs every initial voter. If the future is dropped, the group may still
+    /// be created.
     ///
     /// If two concurrent calls create the same ID with different labels or members, at most one
     /// succeeds, provided that they have a voter in common. A group has at most 1,024 members.
@@ -76,11 +77,12 @@ impl Create {
         self
     }
 
-    /// Makes the creation idempotent: if this host has a replica of the group with the same label, returns that replica as
-    /// soon as it knows a leader. The members are not compared, because they may have changed since. A different label fails
-    /// with [`GroupError::DifferentLabel`].
+    /// Makes the creation idempotent: if this host has a replica of the group with the same label,
+    /// returns that replica as soon as it knows a leader. The members are not compared, because
+    /// they may have changed since. A different label fails with [`GroupError::DifferentLabel`].
     ///
-    /// A replica that has [lost its label](GroupError::LabelLost) takes this one only if the membership names this host alone.
+    /// A replica that has [lost its label](GroupError::LabelLost) takes this one only if the
+    /// membership names this host alone.
     #[doc(alias("get_or_create", "if_not_exists"))]
     pub fn if_absent(mut self) -> Self {
         self.accepts_existing = true;

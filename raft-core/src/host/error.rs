@@ -18,7 +18,8 @@ pub enum GroupError {
     /// The host has no replica of the group.
     #[error("this host has no replica of group {0}: ask a host that is a member of the group")]
     Unknown(GroupId),
-    /// The host's replica was deleted, or is being deleted. The group may still exist on other hosts.
+    /// The host's replica was deleted, or is being deleted. The group may still exist on other
+    /// hosts.
     #[error(
         "the replica of group {0} was deleted from this host: add the host to the group again, or choose a new id, \
          because an id is used only once"
@@ -38,7 +39,8 @@ pub enum GroupError {
     /// The membership cannot be the initial one.
     #[error("the initial membership cannot be used: {0}")]
     InvalidMembership(String),
-    /// The replica could not start. If its state machine could not be opened, a new replica has left nothing behind.
+    /// The replica could not start. If its state machine could not be opened, a new replica has
+    /// left nothing behind.
     #[error("the replica of group {group} did not start: {source}")]
     NotStarted {
         /// The group.
@@ -106,7 +108,8 @@ pub enum GroupError {
     /// The host has stopped.
     #[error(transparent)]
     Stopped(#[from] StopReason),
-    /// The host was removed from the group, so it cannot destroy it. Only its own replica is deleted.
+    /// The host was removed from the group, so it cannot destroy it. Only its own replica is
+    /// deleted.
     #[error(
         "group {0} was not destroyed, because this host was removed from it: destroy it on a current member"
     )]
@@ -148,7 +151,8 @@ pub enum GroupError {
     },
 }
 
-/// A host's record that a group was [destroyed](super::Host::destroy). `Display` explains it to an operator.
+/// A host's record that a group was [destroyed](super::Host::destroy). `Display` explains it to an
+/// operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DestroyedGroup {

@@ -26,14 +26,15 @@ use crate::store::salvage::unnamed_loss;
 use crate::store::support::folders::space::stored_bytes;
 use crate::transport::HostIdentity;
 
-/// A handle to a running host, which has replicas of many groups. Clone it freely: the host runs until [`Host::shutdown`] is
-/// called, or its last handle and that of its last replica are dropped.
+/// A handle to a running host, which has replicas of many groups. Clone it freely: the host runs
+/// until [`Host::shutdown`] is called, or its last handle and that of its last replica are dropped.
 ///
-/// Replicas appear and disappear with the memberships of their groups. Add this host to a group with
-/// [`Node::change_membership`], and it creates its replica. Remove it, and it deletes the replica.
+/// Replicas appear and disappear with the memberships of their groups. Add this host to a group
+/// with [`Node::change_membership`], and it creates its replica. Remove it, and it deletes the
+/// replica.
 ///
-/// Every method may be called on any thread and any executor. Those that start or delete a replica end within
-/// [`call_timeout`](HostLimits::call_timeout).
+/// Every method may be called on any thread and any executor. Those that start or delete a replica
+/// end within [`call_timeout`](HostLimits::call_timeout).
 #[derive(Clone)]
 #[doc(alias("NodeHost", "MultiRaft", "multi-raft"))]
 pub struct Host {
@@ -65,7 +66,8 @@ impl Host {
         self.common.settings.identity
     }
 
-    /// The address at which the transport listens, with the port that the system chose. `None` if it has none.
+    /// The address at which the transport listens, with the port that the system chose. `None` if
+    /// it has none.
     pub fn local_address(&self) -> Option<&str> {
         self.common.surroundings.address.as_deref()
     }
@@ -148,7 +150,8 @@ impl Host {
         self.common.signals.listen(EVENTS_MAX)
     }
 
-    /// Stops a replica if it runs, starts it again on its stores with a newly opened state machine, and returns it.
+    /// Stops a replica if it runs, starts it again on its stores with a newly opened state machine,
+    /// and returns it.
     ///
     /// # Errors
     /// [`GroupError`]. A replica that does not start stays stopped.
@@ -159,8 +162,9 @@ impl Host {
         Ok(Node { shared, requests })
     }
 
-    /// **Deletes a group with all its data, on every member, permanently.** Returns when this host's replica is deleted. The
-    /// other members delete theirs as soon as they hear of it, from this host or from each other. The id cannot be used again.
+    /// **Deletes a group with all its data, on every member, permanently.** Returns when this
+    /// host's replica is deleted. The other members delete theirs as soon as they hear of it, from
+    /// this host or from each other. The id cannot be used again.
     ///
     /// The group commits its destruction like a membership change. If it cannot do so within 16
     /// election timeouts, or if this replica is stopped, the host destroys the group without a
@@ -238,7 +242,8 @@ impl Host {
             .await
     }
 
-    /// Ends a [drain](Host::drain). Leaderships come back by elections, or by a [rebalance](Host::rebalance) on the other hosts.
+    /// Ends a [drain](Host::drain). Leaderships come back by elections, or by a
+    /// [rebalance](Host::rebalance) on the other hosts.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -246,8 +251,8 @@ impl Host {
         self.ask(|groups| groups.set_draining(false)).await
     }
 
-    /// [Drains](Host::drain) the host for at most 100 election timeouts, stops every replica, and returns when the threads have
-    /// ended and the store is closed. It is safe to call this twice.
+    /// [Drains](Host::drain) the host for at most 100 election timeouts, stops every replica, and
+    /// returns when the threads have ended and the store is closed. It is safe to call this twice.
     ///
     /// # Errors
     /// The reason, if the host had stopped for a reason other than a shutdown.
@@ -266,8 +271,8 @@ impl Host {
         self.common.signals.stopped().await
     }
 
-    /// The size of the files in which the host keeps its data, in bytes. `None` if they are not on a disk. Blocks while it looks
-    /// at them.
+    /// The size of the files in which the host keeps its data, in bytes. `None` if they are not on
+    /// a disk. Blocks while it looks at them.
     ///
     /// # Errors
     /// [`StoreError::Io`].

@@ -74,7 +74,8 @@ pub struct GroupHealth {
     pub findings: Vec<Finding>,
     /// On a leader: how many more voters may fail, whichever they are.
     pub tolerance: Option<u64>,
-    /// On a leader: the members that the group cannot rely on, each with the name of its fault, such as `no_vote`.
+    /// On a leader: the members that the group cannot rely on, each with the name of its fault,
+    /// such as `no_vote`.
     pub faults: Vec<(NodeId, &'static str)>,
 }
 
@@ -84,18 +85,20 @@ pub struct GroupHealth {
 pub struct HealthSums {
     /// The number of replicas with each finding. Findings that no replica has are left out.
     pub findings: BTreeMap<Finding, usize>,
-    /// The number of running replicas that answer no clients. Unlike [`Finding::Unready`], it leaves out those that only have a
-    /// full disk.
+    /// The number of running replicas that answer no clients. Unlike [`Finding::Unready`], it
+    /// leaves out those that only have a full disk.
     pub not_serving: usize,
-    /// The least [tolerance](GroupHealth::tolerance) of the groups that this host leads. `None` if it leads none.
+    /// The least [tolerance](GroupHealth::tolerance) of the groups that this host leads. `None` if
+    /// it leads none.
     pub tolerance: Option<u64>,
-    /// For a member and the name of a [fault](GroupHealth::faults): the number of groups that this host leads, and in which
-    /// the member has that fault.
+    /// For a member and the name of a [fault](GroupHealth::faults): the number of groups that this
+    /// host leads, and in which the member has that fault.
     pub faults: BTreeMap<(NodeId, &'static str), usize>,
-    /// For each host with a link that is up: the number of its running replicas that have this host as a member. Compare it
-    /// with [`PeerHost::groups`](super::PeerHost::groups).
+    /// For each host with a link that is up: the number of its running replicas that have this host
+    /// as a member. Compare it with [`PeerHost::groups`](super::PeerHost::groups).
     pub expected: BTreeMap<NodeId, usize>,
-    /// Whether one of those hosts has a replica that is [electing](Finding::Electing). Only a leader recreates a lost replica.
+    /// Whether one of those hosts has a replica that is [electing](Finding::Electing). Only a
+    /// leader recreates a lost replica.
     pub peers_are_electing: bool,
     /// How long the disk has completed no write although one is waiting.
     pub disk_waits: Duration,

@@ -46,7 +46,8 @@ impl HostLayer {
         self.0.common.is_hidden.get_or_init(|| Box::new(is_hidden));
     }
 
-    /// The replicas with these ids that this host has deleted or is deleting, although their groups were not destroyed.
+    /// The replicas with these ids that this host has deleted or is deleting, although their groups
+    /// were not destroyed.
     pub async fn former_replicas(
         &self,
         ids: Range<GroupId>,
@@ -54,8 +55,8 @@ impl HostLayer {
         self.0.ask(|groups| groups.former_replicas(ids)).await
     }
 
-    /// Asks the group's leader once to commit its destruction, and does not wait for that. Unlike in [`Host::destroy`], the
-    /// host never acts alone.
+    /// Asks the group's leader once to commit its destruction, and does not wait for that. Unlike
+    /// in [`Host::destroy`], the host never acts alone.
     pub async fn propose_destruction(&self, group: GroupId) -> Result<(), StopReason> {
         self.0
             .ask(move |groups| groups.propose_destruction(group))

@@ -10,8 +10,8 @@ use crate::units::{duration, size};
 /// Limits on the totals over all groups of a host. The limits in each group's
 /// [`Config`](crate::config::Config) apply too.
 ///
-/// In a configuration file every field is a key of its name, and may be omitted. Sizes are written as `"16MiB"`, and durations
-/// as `"7d"`.
+/// In a configuration file every field is a key of its name, and may be omitted. Sizes are written
+/// as `"16MiB"`, and durations as `"7d"`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -28,8 +28,8 @@ pub struct HostLimits {
     /// proposals. Each group may always have one. Default 256 MiB.
     #[serde(with = "size")]
     pub unapplied_bytes_max: usize,
-    /// While this many bytes of entries are on their way to a different host, its replicas catch up one at a time. Default
-    /// 64 MiB.
+    /// While this many bytes of entries are on their way to a different host, its replicas catch up
+    /// one at a time. Default 64 MiB.
     #[serde(with = "size")]
     pub in_flight_bytes_max: usize,
     /// The largest number of log reads and snapshot transfers that run at once to let one other
@@ -50,15 +50,16 @@ pub struct HostLimits {
     /// and picks every group that has more than half of an equal share. Default 4 GiB.
     #[serde(with = "size")]
     pub log_bytes_max: u64,
-    /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time during which the host is stopped
-    /// counts too, by the system's clock. Default 7 days.
+    /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time
+    /// during which the host is stopped counts too, by the system's clock. Default 7 days.
     #[serde(with = "duration")]
     ///
     /// An expired copy stays until its group is known to be working, or to be destroyed.
     pub set_aside_age_max: Duration,
-    /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is erased to make room: a replica
-    /// that does not fit [is not deleted](super::GroupError::NotSetAside). A start with a lower limit erases the oldest copies.
-    /// Default 16 GiB.
+    /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is
+    /// erased to make room: a replica that does not fit [is not
+    /// deleted](super::GroupError::NotSetAside). A start with a lower limit erases the oldest
+    /// copies. Default 16 GiB.
     #[serde(with = "size")]
     pub set_aside_bytes_max: u64,
     /// The deadline of a call that restarts, deletes or brings back a replica. The call then

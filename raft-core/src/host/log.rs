@@ -130,8 +130,8 @@ impl HostLog {
         self.reclaiming = None;
     }
 
-    /// Does a fair share of the waiting jobs, makes them durable, and adds their reports. Returns the size of the entries
-    /// that were written. Blocks.
+    /// Does a fair share of the waiting jobs, makes them durable, and adds their reports. Returns
+    /// the size of the entries that were written. Blocks.
     pub fn commit(&mut self, now: impl Fn() -> Timestamp, reports: &mut Vec<Report>) -> usize {
         let began = now();
         let first_report = reports.len();

@@ -125,15 +125,16 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The initial members, which bootstrap the group. Used only on empty stores, so it may stay in the program.
-    /// Give every initial member the same membership, and none to a node that joins later. Its addresses must have
-    /// the transport's [form](crate::address::AddressForm).
+    /// The initial members, which bootstrap the group. Used only on empty stores, so it may stay in
+    /// the program. Give every initial member the same membership, and none to a node that joins
+    /// later. Its addresses must have the transport's [form](crate::address::AddressForm).
     ///
-    /// At every start, its addresses are also dialed if those in the stored membership fail. So if all machines
-    /// move at once, list every member here with its new address.
+    /// At every start, its addresses are also dialed if those in the stored membership fail. So if
+    /// all machines move at once, list every member here with its new address.
     ///
-    /// A node that has lost its data connects to these members, and so tells the group its address. A node
-    /// that joined later, has lost its data and has a new address cannot do so: tell the leader its address
+    /// A node that has lost its data connects to these members, and so tells the group its address.
+    /// A node that joined later, has lost its data and has a new address cannot do so: tell the
+    /// leader its address
     /// ([`MembershipChange::set_address`](crate::change::MembershipChange::set_address)).
     #[doc(alias("bootstrap", "BootstrapCluster", "initialize", "initial_cluster"))]
     pub fn initial_membership(mut self, membership: Membership) -> Self {
@@ -167,36 +168,38 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The recovery epoch of the group that a new node joins. Default: zero, for a group that was never
-    /// recovered from the loss of its quorum. Used only on stores that hold nothing, or only an initial
-    /// membership of an earlier epoch. If it is not zero, an initial membership is not stored. Rarely needed,
-    /// because a node without data learns the epoch from the group.
+    /// The recovery epoch of the group that a new node joins. Default: zero, for a group that was
+    /// never recovered from the loss of its quorum. Used only on stores that hold nothing, or only
+    /// an initial membership of an earlier epoch. If it is not zero, an initial membership is not
+    /// stored. Rarely needed, because a node without data learns the epoch from the group.
     pub fn recovery_epoch(mut self, epoch: RecoveryEpoch) -> Self {
         self.parts.spec.epoch = epoch;
         self
     }
 
-    /// Shows the size of the machine's session tables in the node's [status](crate::node::Status::sessions), and so
-    /// in its metrics. Needed only for a wrapper of `Sessions` that does not pass `restore_check` on.
+    /// Shows the size of the machine's session tables in the node's
+    /// [status](crate::node::Status::sessions), and so in its metrics. Needed only for a wrapper of
+    /// `Sessions` that does not pass `restore_check` on.
     pub fn session_meter(mut self, meter: SessionMeter) -> Self {
         self.parts.session_meter = Some(meter);
         self
     }
 
-    /// Runs the event loop and the transport on this runtime. Default: on a thread of the node's own, so
-    /// that a busy application cannot delay heartbeats. Stop the node before the runtime.
+    /// Runs the event loop and the transport on this runtime. Default: on a thread of the node's
+    /// own, so that a busy application cannot delay heartbeats. Stop the node before the runtime.
     pub fn runtime(mut self, runtime: Handle) -> Self {
         self.runtime = Some(runtime);
         self
     }
 
-    /// Checks the settings, reads the stores, and starts the node. May be called on any executor. If the
-    /// future is dropped, the starting node shuts down.
+    /// Checks the settings, reads the stores, and starts the node. May be called on any executor.
+    /// If the future is dropped, the starting node shuts down.
     ///
     /// # Errors
-    /// [`StartError`], with the remedy. A failed start loses no stored data. It drops the stores and the
-    /// transport before it returns, so the next attempt can open the same directory and bind the same port.
-    /// It stops only a transport that it has started itself, so a node that runs on a clone is not affected.
+    /// [`StartError`], with the remedy. A failed start loses no stored data. It drops the stores
+    /// and the transport before it returns, so the next attempt can open the same directory and
+    /// bind the same port. It stops only a transport that it has started itself, so a node that
+    /// runs on a clone is not affected.
     pub async fn start(self) -> Result<H, StartError> {
         let parts = &self.parts;
         parts.config.validate()?;

@@ -9,7 +9,8 @@ use crate::state_machine::{StateMachine, StateMachineError};
 
 /// Opens and deletes the state machines of a host's groups.
 ///
-/// Any `Fn(&GroupInfo) -> Result<M, StateMachineError>` implements it, for machines that keep nothing on disk.
+/// Any `Fn(&GroupInfo) -> Result<M, StateMachineError>` implements it, for machines that keep
+/// nothing on disk.
 ///
 /// **Thread.** Four threads call it at once, or up to 512 if calls are slow,
 /// never for the same group. Calls may block, unless
@@ -20,24 +21,27 @@ pub trait StateMachines: Send + Sync + 'static {
     /// a replica is [set aside](super::Host::copies), if the stores may lack a part of its state.
     ///
     /// # Errors
-    /// Any error. A new replica is declined, and its leader asks again later. [`StateMachines::delete`] is not called then,
-    /// because the files may be older than the replica: remove those that the failed call has created. A stored replica is
-    /// [stopped](super::GroupState::Stopped), and the call is repeated after pauses that double from an election timeout to a
-    /// minute.
+    /// Any error. A new replica is declined, and its leader asks again later.
+    /// [`StateMachines::delete`] is not called then, because the files may be older than the
+    /// replica: remove those that the failed call has created. A stored replica is
+    /// [stopped](super::GroupState::Stopped), and the call is repeated after pauses that double
+    /// from an election timeout to a minute.
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError>;
 
-    /// Removes everything that the group's machine has stored, durably. Called when a replica is deleted, after its machine
-    /// was dropped. A crash repeats the call, so it must be idempotent. Does nothing by default.
+    /// Removes everything that the group's machine has stored, durably. Called when a replica is
+    /// deleted, after its machine was dropped. A crash repeats the call, so it must be idempotent.
+    /// Does nothing by default.
     ///
     /// # Errors
-    /// Any error. The replica stays stopped, and the host repeats the call after pauses that double from a second to an hour.
+    /// Any error. The replica stays stopped, and the host repeats the call after pauses that double
+    /// from a second to an hour.
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         let _ = group;
         Ok(())
     }
 
-    /// Whether `open`, `delete`, or a new machine's `restore` may block. If not, and the store never blocks either, the host
-    /// starts replicas on its event loop.
+    /// Whether `open`, `delete`, or a new machine's `restore` may block. If not, and the store
+    /// never blocks either, the host starts replicas on its event loop.
     fn may_block(&self) -> bool {
         true
     }
@@ -105,7 +109,8 @@ impl GroupInfo {
     }
 }
 
-/// Whether a label is short enough, and safe to show in a terminal. The internal one is never shown.
+/// Whether a label is short enough, and safe to show in a terminal. The internal one is never
+/// shown.
 pub(super) fn is_valid_label(label: &str) -> bool {
     label == INTERNAL_LABEL || (label.len() <= LABEL_BYTES_MAX && !label.contains(char::is_control))
 }

@@ -24,7 +24,8 @@ use crate::replica::workers::loan::Loan;
 /// A [`Node`] of one run of a replica. Its requests queue up until the owner calls
 /// [`Self::pass_on`].
 ///
-/// The handle has the real clock. So deadlines of proposals, lease reads and bounded reads do not work in simulated time.
+/// The handle has the real clock. So deadlines of proposals, lease reads and bounded reads do not
+/// work in simulated time.
 #[derive(Debug)]
 pub struct ManualNode {
     node: Node,
@@ -32,7 +33,8 @@ pub struct ManualNode {
 }
 
 impl ManualNode {
-    /// A handle of the replica that was [attached](super::groups::Driver::attach) with these arguments.
+    /// A handle of the replica that was [attached](super::groups::Driver::attach) with these
+    /// arguments.
     pub fn new(key: ReplicaKey, replica: &Replica, parts: &Parts) -> Self {
         let host = Arc::new(HostShared {
             address: None,

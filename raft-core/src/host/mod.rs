@@ -55,9 +55,10 @@
 //! others notice it within an election timeout, or within 11 under overload, and its groups elect
 //! leaders without any client's request.
 //!
-//! If a stored replica's `open` fails, or its state machine or an I/O error stops it, the host starts it again after pauses that
-//! double from an election timeout to a minute. They start over once it has run for a minute. The host repeats a failed `delete`
-//! after pauses that double from a second to an hour.
+//! If a stored replica's `open` fails, or its state machine or an I/O error stops it, the host
+//! starts it again after pauses that double from an election timeout to a minute. They start over
+//! once it has run for a minute. The host repeats a failed `delete` after pauses that double from a
+//! second to an hour.
 //!
 //! A machine whose `may_block` is false runs on the event loop, and delays every group while it
 //! works. Any other call that is slow or hangs gets a thread of its own, and delays the calls
@@ -65,9 +66,10 @@
 //! [`HostLimits::call_timeout`]. The work continues after that, and if you drop their future.
 //! `shutdown` has no deadline, because it promises closed stores.
 //!
-//! A host declines a new replica if it has [`HostLimits::groups_max`] already, and the leader asks again. On Linux, it opens no further
-//! machine when the process is within 64 descriptors of its limit of open files, so that its log can still open files. A service
-//! raises that limit at its start; any other program must raise it itself.
+//! A host declines a new replica if it has [`HostLimits::groups_max`] already, and the leader asks
+//! again. On Linux, it opens no further machine when the process is within 64 descriptors of its
+//! limit of open files, so that its log can still open files. A service raises that limit at its
+//! start; any other program must raise it itself.
 //!
 //! If every disk with a group's entries is lost, only a backup has its data. An initial voter that
 //! has never received an entry cannot tell that the group has ever run. It asks the other initial
@@ -75,7 +77,8 @@
 //!
 //! # Differences from a lone node
 //!
-//! - The timeouts, the heartbeat interval and the disk reserve belong to the host. [`HostLimits`] bounds the sums over all groups.
+//! - The timeouts, the heartbeat interval and the disk reserve belong to the host. [`HostLimits`]
+//!   bounds the sums over all groups.
 //! - A lease read on an idle leader takes one round of heartbeats, and then has a lease again.
 //! - The histograms in a replica's status are those of the whole host.
 //! - Single groups log their usual events at the debug level. The host logs one summary a second.
@@ -83,11 +86,12 @@
 //!
 //! # Groups with lone members
 //!
-//! Hosts and lone nodes can be members of the same group. A lone member gets the group's own heartbeats, so the group is idle only when
-//! every member is a host. A lone leader cannot create a replica: a host that is new or has lost its disk gets one when a host leads.
+//! Hosts and lone nodes can be members of the same group. A lone member gets the group's own
+//! heartbeats, so the group is idle only when every member is a host. A lone leader cannot create a
+//! replica: a host that is new or has lost its disk gets one when a host leads.
 //!
-//! A host has one address for each node id. So among the members of all its groups, an id must name one process: two lone nodes of
-//! different groups, or a lone node and a host, must not share it.
+//! A host has one address for each node id. So among the members of all its groups, an id must name
+//! one process: two lone nodes of different groups, or a lone node and a host, must not share it.
 //!
 //! # Source layout
 //!

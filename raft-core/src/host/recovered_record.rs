@@ -8,7 +8,8 @@ use crate::hard_state::Identity;
 use crate::store::StoreError;
 use crate::transport::HostIdentity;
 
-/// The record for the replica `identity`, which has its group's data. It has no membership, so it never bootstraps.
+/// The record for the replica `identity`, which has its group's data. It has no membership, so it
+/// never bootstraps.
 ///
 /// # Errors
 /// [`StoreError::Misuse`] if the label is too long.

@@ -18,7 +18,8 @@ use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 /// A snapshot store that fails every call once it is closed.
 pub struct SnapshotGate(Arc<Gate>);
 
-/// Closes a gate when it is dropped, so also if a start fails after the transport has been given the gate.
+/// Closes a gate when it is dropped, so also if a start fails after the transport has been given
+/// the gate.
 pub(super) struct GateGuard(pub(super) Arc<SnapshotGate>);
 
 struct Gate {
@@ -42,8 +43,8 @@ impl SnapshotGate {
         })))
     }
 
-    /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the store's lock, and changes
-    /// files when it is dropped.
+    /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the
+    /// store's lock, and changes files when it is dropped.
     pub fn close(&self) {
         let mut store = self.0.store.write();
         for sink in self.0.sinks.lock().drain(..).filter_map(|it| it.upgrade()) {

@@ -14,7 +14,8 @@ use crate::node::{Healed, Latencies, StopReason};
 use crate::report::Leadership;
 use crate::transport::HostIdentity;
 
-/// One consistent view of a host. Its size, and the time to make it, do not grow with the number of groups.
+/// One consistent view of a host. Its size, and the time to make it, do not grow with the number of
+/// groups.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct HostStatus {
@@ -182,10 +183,12 @@ pub struct GroupSummary {
     pub committed: LogIndex,
     /// The index through which its state machine has applied the log. Zero unless it runs.
     pub applied: LogIndex,
-    /// The size of its newest snapshot and of the entries that it has applied since, in bytes. That is about what a new
-    /// replica must receive, except that a placeholder does not count the state. Zero unless it runs.
+    /// The size of its newest snapshot and of the entries that it has applied since, in bytes. That
+    /// is about what a new replica must receive, except that a placeholder does not count the
+    /// state. Zero unless it runs.
     pub size_bytes: u64,
-    /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
+    /// On a leader: the members that do not answer, or that are catching up from the disk or by a
+    /// snapshot.
     pub behind: Vec<NodeId>,
     /// Its health verdict.
     pub health: GroupHealth,
@@ -205,7 +208,8 @@ pub struct GroupQuery {
     pub is_behind: bool,
     /// Only running replicas with this finding.
     pub finding: Option<Finding>,
-    /// Only running replicas of groups that have been recovered from a lost quorum, so that their epoch is not 0.
+    /// Only running replicas of groups that have been recovered from a lost quorum, so that their
+    /// epoch is not 0.
     pub is_recovered: bool,
     /// Only groups whose label contains this text.
     pub label: Option<String>,
@@ -221,11 +225,13 @@ pub struct GroupQuery {
 pub struct GroupPage {
     /// The groups.
     pub groups: Vec<GroupSummary>,
-    /// The value of [`GroupQuery::after`] for the next page, which may be empty. `None` if this is the last one.
+    /// The value of [`GroupQuery::after`] for the next page, which may be empty. `None` if this is
+    /// the last one.
     pub next: Option<GroupId>,
 }
 
-/// Something that has happened on a host. Each replica has [events of its own](crate::node::Node::events) too.
+/// Something that has happened on a host. Each replica has [events of its
+/// own](crate::node::Node::events) too.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum HostEvent {
@@ -264,7 +270,8 @@ pub enum HostEvent {
         /// Whether the whole group was destroyed. Otherwise only this replica is deleted.
         is_destroyed: bool,
     },
-    /// A member of a group that this host leads is healed, as in [`NodeEvent::Healed`](crate::node::NodeEvent::Healed).
+    /// A member of a group that this host leads is healed, as in
+    /// [`NodeEvent::Healed`](crate::node::NodeEvent::Healed).
     Healed {
         /// The group.
         group: GroupId,

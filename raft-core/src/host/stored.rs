@@ -67,8 +67,9 @@ impl StoredGroup {
         Ok(Self { node, label, state })
     }
 
-    /// The record to store after a replica was [recovered](crate::recover) into `epoch`. With it, the replica does not
-    /// return to an earlier epoch if its data is lost. `None` if the record needs no change.
+    /// The record to store after a replica was [recovered](crate::recover) into `epoch`. With it,
+    /// the replica does not return to an earlier epoch if its data is lost. `None` if the record
+    /// needs no change.
     ///
     /// # Errors
     /// As [`StoredGroup::decode`].

@@ -41,7 +41,8 @@ pub enum LogJob {
     /// Open the stores of a stopped replica without changing them, to copy or fill them. Report
     /// [`Report::StoresLent`].
     Lend(ReplicaKey, GroupId),
-    /// Replace the record of a group. Nothing is reported: the record is durable before any later `Open` or `Record`.
+    /// Replace the record of a group. Nothing is reported: the record is durable before any later
+    /// `Open` or `Record`.
     Update(GroupId, Bytes),
     /// Store the record of a group, and report [`Report::Recorded`].
     Record {
@@ -98,7 +99,8 @@ pub enum Report {
     Completed(ReplicaKey, Completion),
     /// The store has committed. The commit took this long.
     Committed(Duration),
-    /// The size of the store was checked, and the logs of these groups should be purged. There may be none.
+    /// The size of the store was checked, and the logs of these groups should be purged. There may
+    /// be none.
     NeedsCompaction(Vec<GroupId>),
     /// The disk is nearly full, or has room again.
     DiskSpaceChanged {

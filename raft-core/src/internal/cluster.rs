@@ -24,7 +24,8 @@ pub use crate::replica::builds::ledger::{BuildLedger, UnreadableLedger};
 pub use crate::replica::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
 pub use crate::replica::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
 
-/// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
+/// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as
+/// a voter judges it.
 pub fn is_as_recent(last: LogId, other: LogId) -> bool {
     last.covers(other)
 }
@@ -34,8 +35,8 @@ pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
     node.shared.host.loss_hook.set(hook);
 }
 
-/// As [`Node::create_backup`], for a group that is about to be destroyed. That frees space, so the snapshot may use most of the
-/// `disk_reserve`.
+/// As [`Node::create_backup`], for a group that is about to be destroyed. That frees space, so the
+/// snapshot may use most of the `disk_reserve`.
 ///
 /// # Errors
 /// As [`Node::create_backup`].

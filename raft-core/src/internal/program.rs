@@ -35,20 +35,22 @@ pub fn hooks_of_host(host: &Host) -> &HookSlot {
     host.hooks()
 }
 
-/// Whether a replica whose log has commands of this version could run on the host `receiver`, as far as the service of `host`
-/// knows.
+/// Whether a replica whose log has commands of this version could run on the host `receiver`, as
+/// far as the service of `host` knows.
 pub fn can_run_on(host: &Host, receiver: NodeId, command_version: u16) -> bool {
     let hooks = host.hooks().get();
     receiver == host.id() || hooks.is_none_or(|hooks| hooks.can_run_on(receiver, command_version))
 }
 
-/// Whether the node's machine may remember a named request of the first format, which has no fingerprint of its command.
+/// Whether the node's machine may remember a named request of the first format, which has no
+/// fingerprint of its command.
 pub fn may_have_uncompared_names(node: &Node) -> bool {
     let meter = node.shared.session_meter.as_ref();
     meter.is_none_or(|meter| meter.reading().has_uncompared_names)
 }
 
-/// Sends up to 1 MiB to the [hooks](ProgramHooks::hear) of a member of the node's group. It may be lost.
+/// Sends up to 1 MiB to the [hooks](ProgramHooks::hear) of a member of the node's group. It may be
+/// lost.
 pub fn announce(node: &Node, to: NodeId, announcement: Vec<u8>) {
     node.send(Request::Announce(to, announcement));
 }

@@ -1,5 +1,5 @@
-//! The parts of a node and a host, for the simulators, the conformance suites and the fuzz targets, which drive them
-//! without threads.
+//! The parts of a node and a host, for the simulators, the conformance suites and the fuzz targets,
+//! which drive them without threads.
 
 use std::io;
 use std::time::Duration;
@@ -111,7 +111,8 @@ pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
     log_reader::perform(log, ReadJob::Core(fetch))
 }
 
-/// Reads entries for a subscription, at most through the index. Returns a failure, if there is one. Blocks.
+/// Reads entries for a subscription, at most through the index. Returns a failure, if there is one.
+/// Blocks.
 pub fn read_log(log: &mut dyn LogReader, read: LogRead, through: LogIndex) -> Option<Completion> {
     log_reader::perform(log, ReadJob::Subscriber(read, through))
 }
@@ -127,12 +128,14 @@ pub fn stall_timeout(config: &Config) -> Duration {
     config.stall_timeout()
 }
 
-/// Names the build of a replica's program. Otherwise that is the executable's checksum, which no seed determines.
+/// Names the build of a replica's program. Otherwise that is the executable's checksum, which no
+/// seed determines.
 pub fn set_build(applier: &mut Applier, name: &[u8]) {
     applier.build = Some(BuildId::of(name));
 }
 
-/// The entry at which a digest was computed for a comparison, and its sum. `None` for any other result.
+/// The entry at which a digest was computed for a comparison, and its sum. `None` for any other
+/// result.
 pub fn compared_sum(digested: &Digested) -> Option<(LogIndex, u128)> {
     let digest = digested.digest().filter(|_| !digested.is_of_snapshot)?;
     Some((digested.at.index, digest.sum))

@@ -1,4 +1,5 @@
-//! Stamps and preparations, by which `raft-sqlite` gives commands a date and a seed, and databases their migrations.
+//! Stamps and preparations, by which `raft-sqlite` gives commands a date and a seed, and databases
+//! their migrations.
 
 use std::fs::File;
 use std::io::Read;
@@ -21,8 +22,9 @@ pub fn stamper_in(versions: &CommandVersions) -> Option<&dyn Stamper> {
     Some(stamping.stamper.as_ref())
 }
 
-/// The same check, for a machine that adds to an import before that is stored, so that all members get the same addition. `rewrite`
-/// reads the raw bytes, and returns the file that takes their place. The same program must make the same file of the same bytes.
+/// The same check, for a machine that adds to an import before that is stored, so that all members
+/// get the same addition. `rewrite` reads the raw bytes, and returns the file that takes their
+/// place. The same program must make the same file of the same bytes.
 pub fn with_import_rewrite(
     mut check: RestoreCheck,
     rewrite: impl Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync + 'static,
@@ -31,7 +33,8 @@ pub fn with_import_rewrite(
     check
 }
 
-/// Rewrites an import as a leader does, for tests without a node. `None` if the machine takes imports as they are.
+/// Rewrites an import as a leader does, for tests without a node. `None` if the machine takes
+/// imports as they are.
 ///
 /// # Errors
 /// [`StateMachineError`] if the machine rejects the import.

@@ -14,8 +14,9 @@ pub use crate::codec::site::{Nil, Site, is_field_name};
 pub use crate::codec::spellings::Spellings;
 pub use crate::state_machine::replaced::remove_copies_of_new_database;
 
-/// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its sessions, before that is stored.
-/// It returns the bytes that take its place, or `None` to keep them.
+/// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its
+/// sessions, before that is stored. It returns the bytes that take its place, or `None` to keep
+/// them.
 pub fn with_conversion(
     mut check: RestoreCheck,
     convert: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
@@ -24,7 +25,8 @@ pub fn with_conversion(
     check
 }
 
-/// Wraps a machine in memory. Its group begins with the state of its first leader, and stores that state in the log.
+/// Wraps a machine in memory. Its group begins with the state of its first leader, and stores that
+/// state in the log.
 pub fn with_stored_first_state<M: StateMachine>(machine: M) -> Sessions<M> {
     Sessions::new(machine).storing_first_state()
 }
@@ -34,8 +36,8 @@ pub fn lacks_records(machine: &dyn StateMachine) -> bool {
     machine.last_applied().is_none() && ownership_of(machine).is_some()
 }
 
-/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it. The database `is_new` if it began
-/// with its replica, and has not changed since.
+/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it.
+/// The database `is_new` if it began with its replica, and has not changed since.
 pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new: bool) {
     if let Some(ownership) = ownership_of(machine) {
         let standing = if is_new {
@@ -47,7 +49,8 @@ pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new:
     }
 }
 
-/// As [`place_database`], if the replica's directory has no data. That does not show where the database is.
+/// As [`place_database`], if the replica's directory has no data. That does not show where the
+/// database is.
 pub fn place_blank_database(machine: &dyn StateMachine, data_directory: &Path) {
     if let Some(ownership) = ownership_of(machine) {
         ownership.place(data_directory.to_owned(), Standing::Blank);
@@ -66,7 +69,8 @@ pub fn skip_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError
     crate::sessions::skip_sessions(from)
 }
 
-/// The snapshot files in `directory`, also while a node runs. That node may remove one before it is opened.
+/// The snapshot files in `directory`, also while a node runs. That node may remove one before it is
+/// opened.
 pub fn snapshots_in(directory: PathBuf) -> ReadOnlySnapshots {
     ReadOnlySnapshots::without_lock(directory)
 }

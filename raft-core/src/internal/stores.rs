@@ -1,4 +1,5 @@
-//! Locks, formats, reserves and salvage, for this project's stores and for the tools that open a data directory.
+//! Locks, formats, reserves and salvage, for this project's stores and for the tools that open a
+//! data directory.
 
 use crate::id::GroupId;
 use crate::store::{LogBounds, StoreError};

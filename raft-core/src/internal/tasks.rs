@@ -1,6 +1,7 @@
 //! Helpers for background tasks, above all to restart one that panics.
 //!
-//! Nobody awaits such a task. So a panic would end its job until the process restarts, while all else looks healthy.
+//! Nobody awaits such a task. So a panic would end its job until the process restarts, while all
+//! else looks healthy.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,7 +17,8 @@ const RESTART_AFTER: Duration = Duration::from_secs(5);
 /// A message may quote a value of any size, and is repeated in every report of the node.
 const MESSAGE_CHARS_MAX: usize = 500;
 
-/// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system call.
+/// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system
+/// call.
 pub async fn go_to_end_of_queue() {
     let mut has_yielded = false;
     let once = poll_fn(|context| {
@@ -29,8 +31,8 @@ pub async fn go_to_end_of_queue() {
     once.await;
 }
 
-/// Runs the future that `start` makes until it returns. After a panic, `tell` gets a text for operators, and a new future
-/// starts after a pause.
+/// Runs the future that `start` makes until it returns. After a panic, `tell` gets a text for
+/// operators, and a new future starts after a pause.
 pub async fn keep_running<F: Future<Output = ()>>(
     task: &'static str,
     mut start: impl FnMut() -> F,

@@ -1,4 +1,5 @@
-//! Reads the text that people write: configurations, secrets, PEM and JSON. It is UTF-8, with or without a byte order mark.
+//! Reads the text that people write: configurations, secrets, PEM and JSON. It is UTF-8, with or
+//! without a byte order mark.
 
 use std::path::Path;
 use std::{fs, io};
@@ -32,7 +33,8 @@ pub fn decode_text(bytes: &[u8]) -> io::Result<&str> {
     ))
 }
 
-/// For text that `cat` has copied from the start of a file into a variable, or into the middle of a different file.
+/// For text that `cat` has copied from the start of a file into a variable, or into the middle of a
+/// different file.
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.trim_start_matches('\u{feff}')
 }

@@ -12,8 +12,9 @@ use super::stores::MemoryStores;
 use crate::id::GroupId;
 use crate::store::{HostStore, StoreError, Stores};
 
-/// The groups of a [`Host`](crate::host::Host) in memory, as [`MemoryStores`] are for a lone node. A clone is another
-/// handle to the same data, so a test restarts a host by [opening](Self::open) them again.
+/// The groups of a [`Host`](crate::host::Host) in memory, as [`MemoryStores`] are for a lone node.
+/// A clone is another handle to the same data, so a test restarts a host by [opening](Self::open)
+/// them again.
 #[derive(Clone, Default)]
 pub struct MemoryHostStores {
     disk: Arc<Mutex<Disk>>,
@@ -52,8 +53,8 @@ impl MemoryHostStores {
         }
     }
 
-    /// The stores of one group, which are made if there are none. A lone node can write them before a host adopts them,
-    /// and a test can make them fail.
+    /// The stores of one group, which are made if there are none. A lone node can write them before
+    /// a host adopts them, and a test can make them fail.
     pub fn group(&self, group: GroupId) -> MemoryStores {
         self.lock().groups.entry(group).or_default().clone()
     }

@@ -19,12 +19,13 @@ use crate::transport::{
     AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, SnapshotReceiver, Transport,
 };
 
-/// Connects nodes of one process, and can disconnect them: for tests, for benchmarks without a network, and
-/// for whole clusters in one program.
+/// Connects nodes of one process, and can disconnect them: for tests, for benchmarks without a
+/// network, and for whole clusters in one program.
 ///
-/// A message goes straight into the receiver's [`Inbox`], on the sender's thread, without a task, encoding
-/// or copy. Nodes are found by their id, and addresses are ignored. Nodes of different clusters, groups or
-/// recovery epochs may share a network, and never hear each other. A [`Host`](crate::host::Host) is attached like a node.
+/// A message goes straight into the receiver's [`Inbox`], on the sender's thread, without a task,
+/// encoding or copy. Nodes are found by their id, and addresses are ignored. Nodes of different
+/// clusters, groups or recovery epochs may share a network, and never hear each other. A
+/// [`Host`](crate::host::Host) is attached like a node.
 ///
 /// A clone is another handle to the same network. Every method may be called on any thread.
 #[derive(Clone, Default)]
@@ -35,8 +36,8 @@ pub struct Network {
 
 /// The [`Transport`] of one node on a [`Network`].
 ///
-/// A node that restarts needs a new one from [`Network::transport`]. When it starts, it replaces the
-/// earlier transport of that id.
+/// A node that restarts needs a new one from [`Network::transport`]. When it starts, it replaces
+/// the earlier transport of that id.
 #[derive(Debug)]
 pub struct NetworkTransport {
     id: NodeId,
@@ -103,8 +104,8 @@ impl Network {
         }
     }
 
-    /// Loses everything that `from` sends to `to`, until the link is healed. The other direction is not
-    /// affected.
+    /// Loses everything that `from` sends to `to`, until the link is healed. The other direction is
+    /// not affected.
     pub fn cut_one_way(&self, from: impl Into<NodeId>, to: impl Into<NodeId>) {
         self.switch.write().cut.insert((from.into(), to.into()));
     }
@@ -138,8 +139,8 @@ impl Network {
         }
     }
 
-    /// Loses every message for which `loses` returns true. Replaces an earlier function. It is called on
-    /// the senders' threads and must not use this network.
+    /// Loses every message for which `loses` returns true. Replaces an earlier function. It is
+    /// called on the senders' threads and must not use this network.
     pub fn lose_when(&self, loses: impl Fn(&Message) -> bool + Send + Sync + 'static) {
         self.switch.write().loses = Some(Box::new(loses));
     }
@@ -323,7 +324,8 @@ impl Attached {
         Some((identity.group, identity.epoch))
     }
 
-    /// The inbox of the replica that hears this family. One of an earlier epoch is told what a handshake would tell it.
+    /// The inbox of the replica that hears this family. One of an earlier epoch is told what a
+    /// handshake would tell it.
     fn inbox_of(&self, (group, epoch): Family) -> Option<Cow<'_, Inbox>> {
         let (own, inbox) = match self.family() {
             Some((own, own_epoch)) => {

@@ -13,10 +13,10 @@ use crate::store::Stores;
 
 /// Log, stable records and snapshots in memory. A clone is another handle to the same data.
 ///
-/// [`MemoryStores::open`] gives a node its [`Stores`]. A test restarts a node by opening them again. Only
-/// the latest opening works: earlier ones fail with [`StoreError::InUse`](crate::store::StoreError::InUse), like a
-/// process that has lost its lock. Calls of the log and the stable store never block, so a node makes them on its
-/// event loop.
+/// [`MemoryStores::open`] gives a node its [`Stores`]. A test restarts a node by opening them
+/// again. Only the latest opening works: earlier ones fail with
+/// [`StoreError::InUse`](crate::store::StoreError::InUse), like a process that has lost its lock.
+/// Calls of the log and the stable store never block, so a node makes them on its event loop.
 #[derive(Clone, Default)]
 #[doc(alias("InmemStore", "MemStorage", "MemoryStorage"))]
 pub struct MemoryStores {
@@ -29,8 +29,8 @@ impl MemoryStores {
         Self::default()
     }
 
-    /// Opens the stores for one node. Log calls that were never synced are still there, as after the end of
-    /// a process on a running system. See [`MemoryStores::crash`] for a loss of power.
+    /// Opens the stores for one node. Log calls that were never synced are still there, as after
+    /// the end of a process on a running system. See [`MemoryStores::crash`] for a loss of power.
     pub fn open(&self) -> Stores {
         let mut disk = lock(&self.disk);
         disk.opening += 1;
@@ -45,14 +45,14 @@ impl MemoryStores {
         }
     }
 
-    /// Simulates a loss of power: log calls since the last sync are undone, unfinished snapshots are gone,
-    /// and every handle stops working until the stores are opened again.
+    /// Simulates a loss of power: log calls since the last sync are undone, unfinished snapshots
+    /// are gone, and every handle stops working until the stores are opened again.
     pub fn crash(&self) {
         self.crash_keeping(0);
     }
 
-    /// As [`MemoryStores::crash`], but the first `calls` log calls since the last sync have reached the
-    /// disk.
+    /// As [`MemoryStores::crash`], but the first `calls` log calls since the last sync have reached
+    /// the disk.
     pub fn crash_keeping(&self, calls: usize) {
         let mut disk = lock(&self.disk);
         disk.opening += 1;

@@ -13,7 +13,8 @@ use crate::store::{LogReader, StoreError};
 /// The size of the batches in which the log is read and made durable.
 pub(super) const BATCH_BYTES: usize = 4 << 20;
 
-/// Passes the entries of `range` to `visit`, in order. No batch is empty. Meanwhile a thread reads the next one.
+/// Passes the entries of `range` to `visit`, in order. No batch is empty. Meanwhile a thread reads
+/// the next one.
 pub(super) fn for_each_batch(
     reader: &mut dyn LogReader,
     mut range: Range<LogIndex>,

@@ -9,8 +9,8 @@ use crate::entry::Entry;
 use crate::id::LogIndex;
 use crate::store::{LogReader, StoreError, Stores};
 
-/// Reads both stores completely, verifies every checksum and the chain of entries, and checks that both
-/// hold the same.
+/// Reads both stores completely, verifies every checksum and the chain of entries, and checks that
+/// both hold the same.
 pub(super) fn compare(
     from: &Stores,
     to: &Stores,

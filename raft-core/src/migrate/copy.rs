@@ -12,8 +12,8 @@ use crate::id::{ChainLink, LogIndex};
 use crate::snapshot::SnapshotMeta;
 use crate::store::{LogReader, LogStore, SnapshotStore, StoreError, Stores};
 
-/// Syncs or stages the target's log after a change, which has appended this many bytes. A store keeps entries in memory until
-/// they are durable.
+/// Syncs or stages the target's log after a change, which has appended this many bytes. A store
+/// keeps entries in memory until they are durable.
 pub type SaveFn<'a> = &'a mut dyn FnMut(&mut dyn LogStore, usize) -> Result<(), StoreError>;
 
 /// The [`SaveFn`] for a target that shares its commits with no other.

@@ -2,7 +2,8 @@
 
 use crate::store::StoreError;
 
-/// The reason why a migration was rejected or is not complete. Nothing is lost, and it is safe to repeat it.
+/// The reason why a migration was rejected or is not complete. Nothing is lost, and it is safe to
+/// repeat it.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MigrateError {
@@ -27,8 +28,8 @@ pub enum MigrateError {
         /// The data that was found.
         what: String,
     },
-    /// The target holds data that the source does not have. It comes from a copy of a different source, or from
-    /// before the source was restored.
+    /// The target holds data that the source does not have. It comes from a copy of a different
+    /// source, or from before the source was restored.
     #[error(
         "the target holds {what}, and the source does not: remove the target, which is an unfinished copy, and begin again"
     )]

@@ -1,9 +1,9 @@
 //! Moves a stopped node's data from one kind of store to another, for example from redb to the
 //! write-ahead log.
 //!
-//! The node keeps its identity with its incarnation, so the group notices nothing but a restart. But if
-//! both copies of the node ran, they could vote twice in one term. The order of the steps prevents this.
-//! Each step is durable before the next begins:
+//! The node keeps its identity with its incarnation, so the group notices nothing but a restart.
+//! But if both copies of the node ran, they could vote twice in one term. The order of the steps
+//! prevents this. Each step is durable before the next begins:
 //!
 //! | step | after a crash right after it |
 //! |---|---|
@@ -14,12 +14,12 @@
 //! | 5. the target gets the identity | as before |
 //! | 6. the target is marked as complete ([`MigrationMarker::Arrived`]) | the node starts on the target, never on the source |
 //!
-//! If [`migrate`] is repeated after a crash or an error, it continues where it was. Until step 4 the node
-//! may be started on the source in between: entries that it has added are copied, entries that it has
-//! replaced are copied again, and the comparison in step 3 covers everything.
+//! If [`migrate`] is repeated after a crash or an error, it continues where it was. Until step 4
+//! the node may be started on the source in between: entries that it has added are copied, entries
+//! that it has replaced are copied again, and the comparison in step 3 covers everything.
 //!
-//! If the copy is lost between steps 4 and 6, the node has no data. Replace it like a node whose disk was
-//! lost.
+//! If the copy is lost between steps 4 and 6, the node has no data. Replace it like a node whose
+//! disk was lost.
 //!
 //! Builds that know no migrations ignore the marker, so do not start one on a retired source.
 //!
@@ -66,7 +66,8 @@ pub struct MigrationPaths<'a> {
 pub struct MigrationReport {
     /// The owner of the data.
     pub identity: Identity,
-    /// The bounds of the log. The checksum of the last link covers the whole history, entry by entry.
+    /// The bounds of the log. The checksum of the last link covers the whole history, entry by
+    /// entry.
     pub bounds: LogBounds,
     /// The number of snapshots.
     pub snapshots: usize,
@@ -74,9 +75,9 @@ pub struct MigrationReport {
     pub was_complete: bool,
 }
 
-/// Moves a node's data from the stores `from` to the stores `to`, which are empty or hold an earlier
-/// attempt. Both are open, so no node runs on either. After success the node can be started on `to`, and
-/// never again on `from`.
+/// Moves a node's data from the stores `from` to the stores `to`, which are empty or hold an
+/// earlier attempt. Both are open, so no node runs on either. After success the node can be started
+/// on `to`, and never again on `from`.
 ///
 /// Blocks until everything is copied and read back.
 ///

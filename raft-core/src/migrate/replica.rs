@@ -9,8 +9,8 @@ use super::error::MigrateError;
 use super::progress::ProgressFn;
 use crate::store::{MigrationMarker, StableRecord as _, Stores};
 
-/// Copies a replica, reads it back and compares it. `to` is empty or holds an earlier attempt. The caller must ensure that only
-/// one of the two copies can be started.
+/// Copies a replica, reads it back and compares it. `to` is empty or holds an earlier attempt. The
+/// caller must ensure that only one of the two copies can be started.
 ///
 /// # Errors
 /// [`MigrateError`]. The source is never changed.
@@ -35,7 +35,8 @@ pub fn copy_replica_with_progress(
     Ok(())
 }
 
-/// The first half of [`copy_replica`], for replicas that share the commits of a host. `to` gets no identity yet.
+/// The first half of [`copy_replica`], for replicas that share the commits of a host. `to` gets no
+/// identity yet.
 ///
 /// # Errors
 /// As [`copy_replica`], and those of `save`.
@@ -44,7 +45,8 @@ pub fn stage_replica(from: &Stores, to: &mut Stores, save: SaveFn<'_>) -> Result
     copy(from, to, &SourceContents::of(from)?, save, &mut |_| {})
 }
 
-/// The second half, after the host's commit: reads the copy back, compares it, and gives it the identity.
+/// The second half, after the host's commit: reads the copy back, compares it, and gives it the
+/// identity.
 ///
 /// # Errors
 /// As [`copy_replica`].

@@ -1,4 +1,5 @@
-//! Reads stored data in formats that this build no longer writes. Whatever was ever stored must keep opening.
+//! Reads stored data in formats that this build no longer writes. Whatever was ever stored must
+//! keep opening.
 //!
 //! | stored data | reader |
 //! |---|---|

@@ -5,13 +5,13 @@
 //!  | 1 | k | zero  | length | index |  term  |  time  | previous| payload | check   | payload ...
 //! ```
 //!
-//! Such an entry keeps this `check` as its place in the checksum chain. A member cannot compute a new chain,
-//! because it has purged the beginning of its log, and each member has purged a different part. So the
-//! records stay in their stores as they are, until a snapshot replaces them.
+//! Such an entry keeps this `check` as its place in the checksum chain. A member cannot compute a
+//! new chain, because it has purged the beginning of its log, and each member has purged a
+//! different part. So the records stay in their stores as they are, until a snapshot replaces them.
 //!
-//! To send such an entry, or to store it again, a node writes a record of format 3. It has the layout of
-//! format 2, with zeros for `needs` and `committed`. The reader computes the `check` of format 1 from its
-//! fields.
+//! To send such an entry, or to store it again, a node writes a record of format 3. It has the
+//! layout of format 2, with zeros for `needs` and `committed`. The reader computes the `check` of
+//! format 1 from its fields.
 
 use crate::entry::layout::{CHECK_AT, COMMITTED_AT, PREVIOUS_AT};
 use crate::entry::{Entry, HEADER_BYTES, RecordError};
@@ -62,8 +62,8 @@ impl Entry {
         Ok((seal(header), payload))
     }
 
-    /// The chain checksum of the entry with this header of format 3. `None` for a different version, and for
-    /// a field that format 1 lacks, which the chain would not cover.
+    /// The chain checksum of the entry with this header of format 3. `None` for a different
+    /// version, and for a field that format 1 lacks, which the chain would not cover.
     #[cold]
     #[inline(never)]
     pub(crate) fn first_format_chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {

@@ -21,7 +21,8 @@ pub(super) struct Chain {
 }
 
 impl Candidates {
-    /// Adds an entry. Returns false if a different entry has the same index and term, which no single group produces.
+    /// Adds an entry. Returns false if a different entry has the same index and term, which no
+    /// single group produces.
     pub(super) fn add(&mut self, entry: Entry) -> bool {
         let known = self.0.entry(entry.index()).or_default();
         if let Some(same) = known.iter().find(|known| known.id() == entry.id()) {
@@ -33,9 +34,10 @@ impl Candidates {
 
     /// The most up-to-date log after `base`. `ends` are entries that are known to have existed.
     ///
-    /// The log ends with the greatest entry by term and index, because the leader that created it had every committed
-    /// entry of earlier terms (thesis §3.6.1). From there each entry names the checksum of the one before it. Below a
-    /// gap, the log continues with the greatest term that is possible there.
+    /// The log ends with the greatest entry by term and index, because the leader that created it
+    /// had every committed entry of earlier terms (thesis §3.6.1). From there each entry names the
+    /// checksum of the one before it. Below a gap, the log continues with the greatest term that is
+    /// possible there.
     pub(super) fn chain(
         self,
         place: String,

@@ -110,7 +110,8 @@ pub enum RecoverError {
         /// The difference.
         reason: String,
     },
-    /// The directories have neither an intact snapshot nor the first entry, so no state can be computed from them.
+    /// The directories have neither an intact snapshot nor the first entry, so no state can be
+    /// computed from them.
     #[error(
         "no intact snapshot was found, and neither was the first entry: add the directories of other members, or \
          restore a backup"

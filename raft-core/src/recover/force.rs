@@ -109,7 +109,8 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     Ok(())
 }
 
-/// Whether the node has only a placeholder, and may be within a restore, where it takes no whole snapshot.
+/// Whether the node has only a placeholder, and may be within a restore, where it takes no whole
+/// snapshot.
 fn may_withhold_snapshot(stores: &Stores, found: &Found) -> Result<bool, RecoverError> {
     let mut list = stores.snapshots.list()?.into_iter();
     let Some(newest) = list.find(|meta| Some(meta.id()) == found.snapshot) else {
@@ -128,28 +129,28 @@ fn may_withhold_snapshot(stores: &Stores, found: &Found) -> Result<bool, Recover
     Ok(has_begun)
 }
 
-/// Completes a recovery whose entry is in the log but may not be synced yet. By the recovery the operator
-/// has also decided what to do with data that the node had stopped to protect.
+/// Completes a recovery whose entry is in the log but may not be synced yet. By the recovery the
+/// operator has also decided what to do with data that the node had stopped to protect.
 fn finish(stores: &mut Stores) -> Result<(), RecoverError> {
     stores.log.sync()?;
     ProtectiveStop::settle(stores.stable.as_mut())?;
     Ok(())
 }
 
-/// Lets another survivor take part in the group that `plan` has recovered elsewhere. It keeps its data and
-/// gets missing entries from the recovered node. Safe to repeat.
+/// Lets another survivor take part in the group that `plan` has recovered elsewhere. It keeps its
+/// data and gets missing entries from the recovered node. Safe to repeat.
 ///
-/// Its old memberships no longer count: until it has the entry with the new one, it does not campaign, and
-/// it votes only for a node that has that entry.
+/// Its old memberships no longer count: until it has the entry with the new one, it does not
+/// campaign, and it votes only for a node that has that entry.
 ///
-/// The logs of different epochs cannot be compared by their terms. A node that has missed an earlier recovery
-/// may therefore follow although it has committed other entries. It stops to protect them when it hears the
-/// recovered group, so give such a node empty stores.
+/// The logs of different epochs cannot be compared by their terms. A node that has missed an
+/// earlier recovery may therefore follow although it has committed other entries. It stops to
+/// protect them when it hears the recovered group, so give such a node empty stores.
 ///
 /// # Errors
-/// [`RecoverError::Empty`] if it has no data: then it [joins](join). [`RecoverError::Ahead`] if it has more
-/// entries than the recovered node. Another [`RecoverError`] if it is not a member of the plan, or not of that
-/// group.
+/// [`RecoverError::Empty`] if it has no data: then it [joins](join). [`RecoverError::Ahead`] if it
+/// has more entries than the recovered node. Another [`RecoverError`] if it is not a member of the
+/// plan, or not of that group.
 pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
     let now = survey(stores)?;
     let (found, planned) = (now.identity, plan.found.identity);
@@ -185,13 +186,14 @@ pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverErr
     Ok(())
 }
 
-/// Prepares the empty stores of `node` for the group that `plan` has recovered elsewhere. The node may be a
-/// member of the plan, or be added to the group later. Starting it with the epoch of the plan has the same
-/// effect ([`NodeBuilder::recovery_epoch`](crate::node::NodeBuilder::recovery_epoch)). Safe to repeat.
+/// Prepares the empty stores of `node` for the group that `plan` has recovered elsewhere. The node
+/// may be a member of the plan, or be added to the group later. Starting it with the epoch of the
+/// plan has the same effect
+/// ([`NodeBuilder::recovery_epoch`](crate::node::NodeBuilder::recovery_epoch)). Safe to repeat.
 ///
 /// # Errors
-/// [`RecoverError::NotEmpty`] if the stores hold data, or another [`RecoverError`] if they belong to
-/// another node, group, or later epoch.
+/// [`RecoverError::NotEmpty`] if the stores hold data, or another [`RecoverError`] if they belong
+/// to another node, group, or later epoch.
 pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<(), RecoverError> {
     match survey(stores) {
         Err(RecoverError::Empty) => {}

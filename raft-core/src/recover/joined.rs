@@ -61,8 +61,8 @@ impl JoinedLog {
     /// Directories of an earlier recovery epoch are left out. Changes nothing.
     ///
     /// # Errors
-    /// [`RecoverError::NoIdentity`] if none of `own` names its node, [`RecoverError::NotJoinable`] if the directories
-    /// do not belong together, [`RecoverError::Store`].
+    /// [`RecoverError::NoIdentity`] if none of `own` names its node, [`RecoverError::NotJoinable`]
+    /// if the directories do not belong together, [`RecoverError::Store`].
     pub fn new(own: Vec<Remains>, others: Vec<Remains>) -> Result<Self, RecoverError> {
         let owner = own.iter().find_map(|remains| remains.records.identity);
         let (Some(owner), Some(first)) = (owner, own.first()) else {
@@ -124,8 +124,8 @@ impl JoinedLog {
         })
     }
 
-    /// The entries that are known to have existed, and are intact in none of the directories. The first of them ends
-    /// the log.
+    /// The entries that are known to have existed, and are intact in none of the directories. The
+    /// first of them ends the log.
     pub fn missing(&self) -> &[Range<LogIndex>] {
         &self.missing
     }
@@ -142,7 +142,8 @@ impl JoinedLog {
         self.needs_rebuild
     }
 
-    /// The stores as they will be after [`JoinedLog::write_to`], for [`plan_read_only`](super::plan_read_only).
+    /// The stores as they will be after [`JoinedLog::write_to`], for
+    /// [`plan_read_only`](super::plan_read_only).
     ///
     /// # Errors
     /// [`RecoverError::NoBeginning`], [`RecoverError::Store`].
@@ -154,9 +155,9 @@ impl JoinedLog {
         Ok(view(self.chain.clone(), identity, hard_state, snapshots)?)
     }
 
-    /// Closes the store of the host that gets the log, so that it can be opened for [`JoinedLog::write_to`]. Call
-    /// [`JoinedLog::preview`] and [`JoinedLog::copy_to`] before, because they may read its snapshots. A lone node's store
-    /// is never kept open.
+    /// Closes the store of the host that gets the log, so that it can be opened for
+    /// [`JoinedLog::write_to`]. Call [`JoinedLog::preview`] and [`JoinedLog::copy_to`] before,
+    /// because they may read its snapshots. A lone node's store is never kept open.
     pub fn close_own_store(&mut self) {
         self.own_snapshots = Snapshots::of_files(self.own_snapshots.directory.clone());
         if let Some((_, from)) = &mut self.snapshot
@@ -166,8 +167,9 @@ impl JoinedLog {
         }
     }
 
-    /// Writes the node's identity, the snapshot and the log to empty stores, durably. That keeps them while a hosted
-    /// replica that [needs a rebuild](Self::needs_rebuild) is erased. Never start a node on the copy: it lacks the vote.
+    /// Writes the node's identity, the snapshot and the log to empty stores, durably. That keeps
+    /// them while a hosted replica that [needs a rebuild](Self::needs_rebuild) is erased. Never
+    /// start a node on the copy: it lacks the vote.
     ///
     /// # Errors
     /// [`RecoverError::NotEmpty`], [`RecoverError::NoBeginning`], [`RecoverError::Store`].
@@ -184,13 +186,13 @@ impl JoinedLog {
         Ok(self.write_entries(stores)?)
     }
 
-    /// Gives the snapshot and the log to the node's stores, durably. Entries there that contradict the log are removed, as
-    /// a leader would remove them. The group is recovered by a [`plan`](super::plan) that is made afterwards. After a
-    /// crash, join and write again.
+    /// Gives the snapshot and the log to the node's stores, durably. Entries there that contradict
+    /// the log are removed, as a leader would remove them. The group is recovered by a
+    /// [`plan`](super::plan) that is made afterwards. After a crash, join and write again.
     ///
     /// # Errors
-    /// [`RecoverError::NoBeginning`]. [`RecoverError::Store`], also if the stores belong to a different node or
-    /// [need a rebuild](Self::needs_rebuild).
+    /// [`RecoverError::NoBeginning`]. [`RecoverError::Store`], also if the stores belong to a
+    /// different node or [need a rebuild](Self::needs_rebuild).
     pub fn write_to(&self, stores: &mut Stores) -> Result<(), RecoverError> {
         self.check_beginning()?;
         let stable = stores.stable.as_mut();
@@ -316,7 +318,8 @@ fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, Snapshots)>, Sto
     Ok(found)
 }
 
-/// The first intact snapshot. A stub counts only in the node's `own` directories, because its state is not in it.
+/// The first intact snapshot. A stub counts only in the node's `own` directories, because its state
+/// is not in it.
 fn first_usable(
     snapshots: Vec<(SnapshotMeta, Snapshots)>,
     own: &[PathBuf],

@@ -22,28 +22,29 @@ pub struct RecoveryPlan {
     pub membership: Membership,
     /// The new epoch. Its number is also the term in which the membership is appended.
     pub epoch: RecoveryEpoch,
-    /// Members whose former disks are gone, according to the operator ([`RecoveryPlan::with_new_disks`]).
+    /// Members whose former disks are gone, according to the operator
+    /// ([`RecoveryPlan::with_new_disks`]).
     pub new_disks: BTreeSet<NodeId>,
     /// The voters whose data is given up, with their addresses. The recovered group rejects them.
     pub lost: BTreeMap<NodeId, String>,
-    /// Whether the lost voters are a majority of the old membership. If so, they must stay off, or get
-    /// empty disks: running with their data, they would elect a leader of their own, and acknowledge writes
-    /// that the recovered group never gets.
+    /// Whether the lost voters are a majority of the old membership. If so, they must stay off, or
+    /// get empty disks: running with their data, they would elect a leader of their own, and
+    /// acknowledge writes that the recovered group never gets.
     pub lost_can_decide: bool,
-    /// Whether the members that keep their data are a majority of the old membership. If so, the group is
-    /// not lost, and [`super::force_membership`] rejects the plan.
+    /// Whether the members that keep their data are a majority of the old membership. If so, the
+    /// group is not lost, and [`super::force_membership`] rejects the plan.
     pub kept_can_decide: bool,
 }
 
-/// The largest distance from the last term that the recovered node knows to the first term of the new
-/// epoch.
+/// The largest distance from the last term that the recovered node knows to the first term of the
+/// new epoch.
 const EPOCH_STEP_MAX: u64 = 1_000_000;
 
-/// Plans to give the group of these stores the members of `membership`; `None` lets the node of these stores continue
-/// alone, at its current address. Changes nothing.
+/// Plans to give the group of these stores the members of `membership`; `None` lets the node of
+/// these stores continue alone, at its current address. Changes nothing.
 ///
-/// The recovered group elects its first leader when every voter of `membership` is up, so name only nodes
-/// that you are going to start. Others can be added later.
+/// The recovered group elects its first leader when every voter of `membership` is up, so name only
+/// nodes that you are going to start. Others can be added later.
 ///
 /// Each plan has a new epoch, chosen at random. Keep the plan that you carry out.
 ///
@@ -125,8 +126,8 @@ pub(super) fn earliest_epoch(found: &Found) -> RecoveryEpoch {
 }
 
 impl RecoveryPlan {
-    /// The same plan, for a group in which the disks of these nodes are gone or were replaced, although the
-    /// nodes belong to the new membership.
+    /// The same plan, for a group in which the disks of these nodes are gone or were replaced,
+    /// although the nodes belong to the new membership.
     #[must_use]
     pub fn with_new_disks(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
         self.new_disks = nodes.into_iter().collect();

@@ -18,8 +18,9 @@ use crate::store::{
     DirectoryLock, ReadOnlyHostStore, ReadOnlyStores, StableRecord, StoreError, WatermarkRecord,
 };
 
-/// The intact entries and records of a stopped node's directory, or of a store that a rebuild has set aside
-/// (`damaged-1`). All entries are held in memory. [`JoinedLog`](super::JoinedLog) joins several of these.
+/// The intact entries and records of a stopped node's directory, or of a store that a rebuild has
+/// set aside (`damaged-1`). All entries are held in memory. [`JoinedLog`](super::JoinedLog) joins
+/// several of these.
 #[derive(Debug)]
 pub struct Remains {
     pub(super) directory: PathBuf,
@@ -34,14 +35,15 @@ pub struct Remains {
 const SET_ASIDE: &str = "damaged-";
 
 impl Remains {
-    /// Reads `directory`, and changes nothing. `stores` are its stores, or `None` if they are too corrupt to open.
+    /// Reads `directory`, and changes nothing. `stores` are its stores, or `None` if they are too
+    /// corrupt to open.
     ///
-    /// The files of corrupt stores are searched for records with valid checksums, around bad sectors too. In RocksDB this
-    /// misses an entry that spans two blocks of its write-ahead log.
+    /// The files of corrupt stores are searched for records with valid checksums, around bad
+    /// sectors too. In RocksDB this misses an entry that spans two blocks of its write-ahead log.
     ///
     /// # Errors
-    /// [`StoreError::InUse`] if a node runs there, [`StoreError::Misuse`] for a corrupt log that several groups share,
-    /// [`StoreError::Io`].
+    /// [`StoreError::InUse`] if a node runs there, [`StoreError::Misuse`] for a corrupt log that
+    /// several groups share, [`StoreError::Io`].
     pub fn read(
         directory: impl Into<PathBuf>,
         stores: Option<ReadOnlyStores>,
@@ -54,14 +56,16 @@ impl Remains {
         }
     }
 
-    /// Reads one group in the `directory` of a stopped host, or in a store that the host has set aside. Changes nothing.
-    /// `host` is the store in that directory, and may be corrupt. A group that it lacks counts as lost, and has no data.
+    /// Reads one group in the `directory` of a stopped host, or in a store that the host has set
+    /// aside. Changes nothing. `host` is the store in that directory, and may be corrupt. A group
+    /// that it lacks counts as lost, and has no data.
     ///
-    /// The value may keep the store open for reading: see [`JoinedLog::close_own_store`](super::JoinedLog::close_own_store).
+    /// The value may keep the store open for reading: see
+    /// [`JoinedLog::close_own_store`](super::JoinedLog::close_own_store).
     ///
     /// # Errors
-    /// [`StoreError::Misuse`] if the group is corrupt in a store that cannot read a part of a group, [`StoreError::Format`],
-    /// [`StoreError::Io`].
+    /// [`StoreError::Misuse`] if the group is corrupt in a store that cannot read a part of a
+    /// group, [`StoreError::Format`], [`StoreError::Io`].
     pub fn read_group(
         directory: impl Into<PathBuf>,
         host: &ReadOnlyHostStore,
@@ -102,11 +106,12 @@ impl Remains {
         })
     }
 
-    /// Reads the [copy](crate::host::ReplicaCopy) that a host has kept of a deleted replica, and changes nothing. `stores`
-    /// were opened from `directory`. Corrupt entries are left out.
+    /// Reads the [copy](crate::host::ReplicaCopy) that a host has kept of a deleted replica, and
+    /// changes nothing. `stores` were opened from `directory`. Corrupt entries are left out.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] for a corrupt identity or vote, [`StoreError::Format`], [`StoreError::Io`].
+    /// [`StoreError::Damaged`] for a corrupt identity or vote, [`StoreError::Format`],
+    /// [`StoreError::Io`].
     pub fn read_copy(
         directory: impl Into<PathBuf>,
         mut stores: ReadOnlyStores,
@@ -193,8 +198,9 @@ impl Remains {
         self.records.identity
     }
 
-    /// Whether `earlier`, which was [set aside](Self::set_aside) here, may have the data that this replica has lost. A host
-    /// also keeps the stores of rebuilds that are long repaired, and those may have a destroyed group with the same id.
+    /// Whether `earlier`, which was [set aside](Self::set_aside) here, may have the data that this
+    /// replica has lost. A host also keeps the stores of rebuilds that are long repaired, and those
+    /// may have a destroyed group with the same id.
     pub fn replaces(&self, earlier: &Self) -> bool {
         let (Some(own), Some(found)) = (self.identity(), earlier.identity()) else {
             return true;
@@ -212,7 +218,8 @@ impl Remains {
         (self.is_corrupt && self.snapshots.is_of_host()).then(|| self.directory.clone())
     }
 
-    /// The stores that rebuilds have set aside in this directory. None if the node has all its data again.
+    /// The stores that rebuilds have set aside in this directory. None if the node has all its data
+    /// again.
     ///
     /// # Errors
     /// [`StoreError::Io`].
@@ -222,7 +229,8 @@ impl Remains {
         })
     }
 
-    /// The remains as stores. A read of a missing entry returns [`StoreError::Damaged`], which names the whole gap.
+    /// The remains as stores. A read of a missing entry returns [`StoreError::Damaged`], which
+    /// names the whole gap.
     ///
     /// # Errors
     /// [`StoreError`] if the snapshots cannot be opened.
@@ -241,7 +249,8 @@ impl Remains {
     }
 }
 
-/// The snapshots of a lone node. A rebuild moves those that it does not keep right beside the database.
+/// The snapshots of a lone node. A rebuild moves those that it does not keep right beside the
+/// database.
 fn snapshots_in(directory: &Path) -> Snapshots {
     let usual = directory.join("snapshots");
     Snapshots::of_files(match usual.exists() {

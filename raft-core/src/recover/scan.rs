@@ -1,9 +1,10 @@
 //! Salvages the intact records from the files of a store that is too corrupt to open, by searching
 //! them byte by byte.
 //!
-//! Entries, the bounds of the log and stable records each have a checksum of their own, and every store keeps their bytes
-//! as they are. So the scan needs no frame, page or table to be intact, and does not depend on the kind of store. It also
-//! finds records that were purged or replaced and not overwritten yet.
+//! Entries, the bounds of the log and stable records each have a checksum of their own, and every
+//! store keeps their bytes as they are. So the scan needs no frame, page or table to be intact, and
+//! does not depend on the kind of store. It also finds records that were purged or replaced and not
+//! overwritten yet.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -51,7 +52,8 @@ impl Records {
         search(bytes, |rest| self.take(rest));
     }
 
-    /// Takes the record at the beginning of `bytes`, if there is an intact one. Returns the number of bytes to skip.
+    /// Takes the record at the beginning of `bytes`, if there is an intact one. Returns the number
+    /// of bytes to skip.
     fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         if let Some((entry, length)) = entry_at(bytes) {
             self.entries.push(entry);
@@ -78,7 +80,8 @@ impl Records {
     }
 }
 
-/// Adds the intact records in `files` to `salvage`. The files belong to a corrupt store of one group, in any format.
+/// Adds the intact records in `files` to `salvage`. The files belong to a corrupt store of one
+/// group, in any format.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -99,7 +102,8 @@ pub fn scan_files(files: &[PathBuf], mut salvage: Salvage) -> Result<Salvage, St
     Ok(salvage)
 }
 
-/// Passes the content of each file of the database in `directory` to `see`, in the order of their names.
+/// Passes the content of each file of the database in `directory` to `see`, in the order of their
+/// names.
 pub(super) fn for_each_file(
     directory: &Path,
     mut see: impl FnMut(&[u8]),
@@ -117,7 +121,8 @@ pub(super) fn for_each_file(
     Ok(())
 }
 
-/// Reads a file. Sectors that the disk cannot read become zeros, and a file that it cannot open is empty.
+/// Reads a file. Sectors that the disk cannot read become zeros, and a file that it cannot open is
+/// empty.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -128,7 +133,8 @@ pub fn read_what_is_left(path: &Path) -> Result<Vec<u8>, StoreError> {
     }
 }
 
-/// Calls `take` with the bytes from each position on. It returns the length of the record there, which is skipped.
+/// Calls `take` with the bytes from each position on. It returns the length of the record there,
+/// which is skipped.
 pub(super) fn search(mut bytes: &[u8], mut take: impl FnMut(&[u8]) -> Option<usize>) {
     while !bytes.is_empty() {
         // No record begins with more than 27 zeros.

@@ -11,7 +11,8 @@ use crate::store::{ReadOnlySnapshots, SnapshotStore, StoreError};
 pub(super) struct Snapshots {
     /// The directory of a lone node's snapshot files, or the directory of a host.
     pub(super) directory: PathBuf,
-    /// For a host, whose store alone finds a group's snapshots. It is only read, so a panic leaves it as it was.
+    /// For a host, whose store alone finds a group's snapshots. It is only read, so a panic leaves
+    /// it as it was.
     hosted: AssertUnwindSafe<Option<Arc<dyn SnapshotStore>>>,
 }
 

@@ -15,8 +15,8 @@ use crate::entry::{Entry, HEADER_BYTES, Payload};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::store::StoreError;
 
-/// Moves the end of the log in `records` past the strays in `directory` that continue it. Their headers suffice, so a
-/// corrupt last entry is reported as missing.
+/// Moves the end of the log in `records` past the strays in `directory` that continue it. Their
+/// headers suffice, so a corrupt last entry is reported as missing.
 pub(super) fn extend_end(records: &mut Records, directory: &Path) -> Result<(), StoreError> {
     let last = &mut records.bounds.last;
     for entry in &records.entries {
@@ -38,7 +38,8 @@ pub(super) fn extend_end(records: &mut Records, directory: &Path) -> Result<(), 
     })
 }
 
-/// Fills the gaps of `chain` with the strays in `directories`. Holds those of all groups in memory whose index is in a gap.
+/// Fills the gaps of `chain` with the strays in `directories`. Holds those of all groups in memory
+/// whose index is in a gap.
 pub(super) fn fill_gaps(chain: &mut Chain, directories: &[PathBuf]) -> Result<(), StoreError> {
     let gaps = chain.gaps();
     if gaps.is_empty() {
@@ -58,7 +59,8 @@ pub(super) fn fill_gaps(chain: &mut Chain, directories: &[PathBuf]) -> Result<()
 #[derive(Default)]
 struct Strays(BTreeMap<(LogIndex, u32), Stray>);
 
-/// An entry with an intact [header](crate::entry), which carries the chain across a corrupt payload.
+/// An entry with an intact [header](crate::entry), which carries the chain across a corrupt
+/// payload.
 struct Stray {
     link: ChainLink,
     previous_checksum: u32,

@@ -33,13 +33,14 @@ pub struct Found {
     pub hard_state: HardState,
     /// The last entry of the newest snapshot.
     pub snapshot: Option<LogId>,
-    /// The index through which everything is known to be committed, because a snapshot contains it or a
-    /// later entry says so.
+    /// The index through which everything is known to be committed, because a snapshot contains it
+    /// or a later entry says so.
     pub committed: LogIndex,
     /// The last purged entry. The log begins after it.
     pub purged: ChainLink,
-    /// The last entry, or that of the snapshot if the log ends before it. The jump of a restore that this node has not
-    /// applied does not count, nor do the entries after it: a recovery removes them.
+    /// The last entry, or that of the snapshot if the log ends before it. The jump of a restore
+    /// that this node has not applied does not count, nor do the entries after it: a recovery
+    /// removes them.
     pub last: ChainLink,
     /// The group's time at the last entry.
     pub time: ClusterTime,

@@ -8,13 +8,15 @@ use crate::restoration::Restoration;
 use crate::store::walk::SCAN_BYTES;
 use crate::store::{MigrationMarker, ProtectiveStop, StableRecord as _, Stores};
 
-/// Removes the entry `end`, which has ended a restore, all later entries, and the snapshot that the backup has become.
-/// Returns the number of removed entries, which is zero if the member has not received that entry. After a jump,
-/// `end` is the index of that snapshot, as in the member's error.
+/// Removes the entry `end`, which has ended a restore, all later entries, and the snapshot that the
+/// backup has become. Returns the number of removed entries, which is zero if the member has not
+/// received that entry. After a jump, `end` is the index of that snapshot, as in the member's
+/// error.
 ///
-/// Use this only if the restore has stopped **every** member, so that none has applied or acknowledged a later command.
-/// Call it on all members before any starts again. To enforce that order it records a [`ProtectiveStop`]:
-/// [settle](ProtectiveStop::settle) those last. The changes are durable on return, and the call can be repeated after a crash.
+/// Use this only if the restore has stopped **every** member, so that none has applied or
+/// acknowledged a later command. Call it on all members before any starts again. To enforce that
+/// order it records a [`ProtectiveStop`]: [settle](ProtectiveStop::settle) those last. The changes
+/// are durable on return, and the call can be repeated after a crash.
 ///
 /// # Errors
 /// [`RecoverError::NotUndone`], and nothing has changed; or [`RecoverError::Store`].

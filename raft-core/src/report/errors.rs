@@ -10,8 +10,8 @@ pub enum ChangeRefusal {
     /// This node does not lead.
     #[error("this node is not the leader; {}", hint(*.0))]
     NotLeader(Option<NodeId>),
-    /// The last change, or the leader's own first entry, is not committed yet, or a leadership transfer
-    /// is in progress.
+    /// The last change, or the leader's own first entry, is not committed yet, or a leadership
+    /// transfer is in progress.
     #[error("the leader cannot change the membership at this moment: try again")]
     NotReady,
     /// The change is impossible.
@@ -83,9 +83,9 @@ pub enum InvalidMessage {
         /// The sender.
         from: NodeId,
     },
-    /// A message from a group that was bootstrapped separately, by members with the same ids. Only one of the
-    /// two groups can stay: keep the one whose data you need, and start the nodes of the other on empty
-    /// stores.
+    /// A message from a group that was bootstrapped separately, by members with the same ids. Only
+    /// one of the two groups can stay: keep the one whose data you need, and start the nodes of the
+    /// other on empty stores.
     OtherFounding {
         /// The sender.
         from: NodeId,
@@ -94,7 +94,8 @@ pub enum InvalidMessage {
         /// The sender's bootstrap ID.
         theirs: FoundingId,
     },
-    /// A claim that no correct node makes, such as an acknowledgement of an entry that was never sent.
+    /// A claim that no correct node makes, such as an acknowledgement of an entry that was never
+    /// sent.
     Impossible {
         /// The sender.
         from: NodeId,
@@ -120,7 +121,8 @@ pub enum Fault {
         /// The leader's entry at that index.
         theirs: LogId,
     },
-    /// The leader's previous entry has the term and index of this node's entry, but a different checksum.
+    /// The leader's previous entry has the term and index of this node's entry, but a different
+    /// checksum.
     #[error(
         "entry {at} differs between this node ({ours:08x}) and its leader {leader} ({theirs:08x}): were the nodes \
          started with different initial memberships, or with a different cluster's data?"

@@ -1,5 +1,6 @@
-//! The status and the errors of the protocol, which a node passes on to its user. `consensus` produces
-//! them, and [`crate::node`] exports them, so that a user never needs the core's own interface.
+//! The status and the errors of the protocol, which a node passes on to its user. `consensus`
+//! produces them, and [`crate::node`] exports them, so that a user never needs the core's own
+//! interface.
 
 mod errors;
 mod leadership;

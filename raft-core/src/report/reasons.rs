@@ -27,7 +27,8 @@ pub enum LeadershipReason {
     Removed,
     /// The node has stopped.
     Stopped,
-    /// The node was the leader. A quorum answered its heartbeats, but its entries kept getting lost.
+    /// The node was the leader. A quorum answered its heartbeats, but its entries kept getting
+    /// lost.
     EntriesLost,
 }
 
@@ -72,11 +73,11 @@ pub enum Obstacle {
         /// The member.
         member: NodeId,
     },
-    /// This node's stores were corrupt, and may have held data of the group. It does not bootstrap a group, and
-    /// does not vote in a bootstrap election.
+    /// This node's stores were corrupt, and may have held data of the group. It does not bootstrap
+    /// a group, and does not vote in a bootstrap election.
     DamagedFounder,
-    /// These voters have lost their stores, and the others do not form a quorum. So the reachable disks may lack
-    /// committed entries, and no leader can be elected.
+    /// These voters have lost their stores, and the others do not form a quorum. So the reachable
+    /// disks may lack committed entries, and no leader can be elected.
     MajorityReplaced(BTreeSet<NodeId>),
 }
 

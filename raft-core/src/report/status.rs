@@ -26,8 +26,9 @@ pub struct RaftStatus {
     pub time: ClusterTime,
     /// The index through which the log is on this node's disk.
     pub durable: LogIndex,
-    /// The time for which the oldest write has been waiting for the disk; zero if none waits. A leader
-    /// steps down after [`Config::disk_stall_timeout`](crate::config::Config::disk_stall_timeout).
+    /// The time for which the oldest write has been waiting for the disk; zero if none waits. A
+    /// leader steps down after
+    /// [`Config::disk_stall_timeout`](crate::config::Config::disk_stall_timeout).
     pub disk_waits: Duration,
     /// How long the oldest committed entry that is not applied yet has been waiting, as of the last
     /// heartbeat. Zero if the state machine keeps up. A leader that is behind transfers its
@@ -37,8 +38,8 @@ pub struct RaftStatus {
     pub disk_is_full: bool,
     /// The index through which everything is known to be committed.
     pub committed: LogIndex,
-    /// The index through which everything is committed, as far as this node has heard. It is greater than
-    /// [`Self::committed`] while the node lacks some of these entries.
+    /// The index through which everything is committed, as far as this node has heard. It is
+    /// greater than [`Self::committed`] while the node lacks some of these entries.
     pub heard_commit: LogIndex,
     /// The index through which the state machine has applied the log.
     pub applied: LogIndex,
@@ -51,14 +52,15 @@ pub struct RaftStatus {
     /// Set if the group records a different incarnation of this node as the voter, and names that
     /// one. This node then does not vote until it is removed from the group and added again.
     pub superseded_by: Option<Incarnation>,
-    /// Set while the node is being repaired: its stores were corrupt and have been rebuilt, and the group
-    /// does not count this incarnation yet. The node abstains, gets the lost data from the leader, and
-    /// becomes a voter again without an operator.
+    /// Set while the node is being repaired: its stores were corrupt and have been rebuilt, and the
+    /// group does not count this incarnation yet. The node abstains, gets the lost data from the
+    /// leader, and becomes a voter again without an operator.
     pub rebuilding: Option<FormerIncarnations>,
-    /// The reason why the group has no leader, as far as this node could tell when it last campaigned.
+    /// The reason why the group has no leader, as far as this node could tell when it last
+    /// campaigned.
     pub obstacle: Option<Obstacle>,
-    /// The latest version of the commands in the log, including its purged part. Every member has to know
-    /// it.
+    /// The latest version of the commands in the log, including its purged part. Every member has
+    /// to know it.
     pub command_version: u16,
     /// The membership in force.
     pub membership: Arc<Membership>,

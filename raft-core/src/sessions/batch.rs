@@ -202,7 +202,8 @@ impl Batch {
         pending
     }
 
-    /// The size of the tables. The responses of this batch are not in them yet, and are added later.
+    /// The size of the tables. The responses of this batch are not in them yet, and are added
+    /// later.
     fn usage(&mut self, table: &Table, now: ClusterTime) -> PendingReply {
         let mut unsettled = Unsettled::default();
         for (deadline, kept) in self.uncounted.drain(..) {

@@ -19,8 +19,8 @@ use crate::node::{Applied, Outcome, ProposeError};
 /// An open session. Its methods may be called concurrently, and need a Tokio runtime with timers
 /// enabled.
 ///
-/// A session expires if it is not used: see [`SessionClient::keep_alive`]. If this value is dropped, the
-/// session stays open until its lifetime has passed.
+/// A session expires if it is not used: see [`SessionClient::keep_alive`]. If this value is
+/// dropped, the session stays open until its lifetime has passed.
 #[derive(Debug)]
 pub struct SessionClient<P> {
     proposer: P,
@@ -33,8 +33,8 @@ pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 pub const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl<P: Proposer> SessionClient<P> {
-    /// Opens a session. Waits for at most `within`. If a session was opened and the client does not learn
-    /// it, the session expires by itself.
+    /// Opens a session. Waits for at most `within`. If a session was opened and the client does not
+    /// learn it, the session expires by itself.
     ///
     /// # Errors
     /// [`SessionError`].
@@ -63,8 +63,8 @@ impl<P: Proposer> SessionClient<P> {
     /// longer be applied.
     ///
     /// # Errors
-    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied, as far
-    /// as that is known.
+    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied,
+    /// as far as that is known.
     pub async fn execute(
         &self,
         command: impl Into<Bytes>,
@@ -81,8 +81,8 @@ impl<P: Proposer> SessionClient<P> {
             .response)
     }
 
-    /// Keeps the session open for another lifetime. Call it well before the lifetime ends if there are no
-    /// commands.
+    /// Keeps the session open for another lifetime. Call it well before the lifetime ends if there
+    /// are no commands.
     ///
     /// # Errors
     /// [`SessionError::Expired`] if it was too late, or another [`SessionError`].
@@ -93,7 +93,8 @@ impl<P: Proposer> SessionClient<P> {
     /// Ends the session, so that it takes no memory until it expires.
     ///
     /// # Errors
-    /// [`SessionError::Expired`] if the session does not exist any more, or another [`SessionError`].
+    /// [`SessionError::Expired`] if the session does not exist any more, or another
+    /// [`SessionError`].
     pub async fn close(self, within: Duration) -> Result<(), SessionError> {
         self.ask_done(Request::Close(self.id()), within).await
     }

@@ -15,9 +15,9 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 
 /// A machine that keeps its own state on disk, and the session table with it.
 ///
-/// For each [`SessionRecord`] the machine replaces the stored record of that session, or removes it if the
-/// new one has no state. It stores all records of one call in one transaction with the call's effect.
-/// Otherwise a crash between the two could apply a command twice or never.
+/// For each [`SessionRecord`] the machine replaces the stored record of that session, or removes it
+/// if the new one has no state. It stores all records of one call in one transaction with the
+/// call's effect. Otherwise a crash between the two could apply a command twice or never.
 ///
 /// [`StateMachine::last_applied`] must return the `through` of the last transaction, even if that
 /// entry changed only the table, or nothing. The node calls it before each transaction, and stops
@@ -27,8 +27,8 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 /// If it returns `None`, the machine [begins from a
 /// snapshot](crate::typed::DurableStateMachine#an-existing-database).
 pub trait DurableSessions: StateMachine {
-    /// As [`StateMachine::apply`], in one transaction with `through` and with the records that `sessions`
-    /// returns for the responses. The batch may be empty.
+    /// As [`StateMachine::apply`], in one transaction with `through` and with the records that
+    /// `sessions` returns for the responses. The batch may be empty.
     ///
     /// # Errors
     /// [`StateMachineError`] stops the node. Return the errors of `sessions` unchanged.

@@ -7,8 +7,8 @@ use crate::node::{Outcome, ProposeError};
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionError {
-    /// The session does not exist any more: it was closed, or not used for its lifetime. Find out what its
-    /// commands have done before you open another one.
+    /// The session does not exist any more: it was closed, or not used for its lifetime. Find out
+    /// what its commands have done before you open another one.
     #[error("the session has expired{}", but(.outcome))]
     Expired {
         /// Whether this command may have been applied before the session ended.
@@ -17,8 +17,8 @@ pub enum SessionError {
     /// No answer came in time, or the node has stopped.
     #[error("no answer in time{}: {cause}", but(.outcome))]
     Unanswered {
-        /// Whether the command may have been applied, or may still be. Once a later command of the session
-        /// is answered, this one is not applied any more.
+        /// Whether the command may have been applied, or may still be. Once a later command of the
+        /// session is answered, this one is not applied any more.
         outcome: Outcome,
         /// The error of the last attempt.
         cause: ProposeError,
@@ -27,8 +27,8 @@ pub enum SessionError {
     /// to be kept for a retry.
     #[error("the command was applied, its response was too large to be kept and is lost")]
     ResponseNotKept,
-    /// The table of sessions is full, or for a named request the table of named requests. No session was
-    /// opened, and no command was applied.
+    /// The table of sessions is full, or for a named request the table of named requests. No
+    /// session was opened, and no command was applied.
     #[error(
         "the group has too many sessions or named requests: close some sessions, or try again when some have expired"
     )]

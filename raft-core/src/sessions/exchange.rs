@@ -54,7 +54,8 @@ enum Goal {
 struct NamedRequest {
     name: u128,
     limits: NamedLimits,
-    /// All attempts have the same deadline, so none is applied after the group has forgotten an earlier one.
+    /// All attempts have the same deadline, so none is applied after the group has forgotten an
+    /// earlier one.
     until: ClusterTime,
     /// The origins to look up if the name is in use, in this order.
     origins: [Option<Origin>; 2],
@@ -147,7 +148,8 @@ impl Exchange {
                 call: ticket.call(),
                 command: Bytes::new(),
             },
-            // The lookup carries the command, because a leader rejects an entry that its machine cannot decode.
+            // The lookup carries the command, because a leader rejects an entry that its machine
+            // cannot decode.
             (Goal::Named(named), Step::Lookup(origin)) => once(origin.lookup(named.name)),
             (Goal::Named(named), Step::Request) => once(Once {
                 token: named.name,

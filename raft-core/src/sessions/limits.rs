@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 
-/// The limits of one session. They are part of the command that opens it, so that every replica uses the
-/// same numbers, even while a new version of the program is rolled out.
+/// The limits of one session. They are part of the command that opens it, so that every replica
+/// uses the same numbers, even while a new version of the program is rolled out.
 ///
-/// If all clients of the group use the same limits, the table holds at most `sessions_max * window_max *
-/// response_bytes_max` bytes of responses.
+/// If all clients of the group use the same limits, the table holds at most
+/// `sessions_max * window_max * response_bytes_max` bytes of responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
-    /// A session that no command has used for this long ends. Measured in the group's time, in whole
-    /// microseconds. Default 1 hour: longer than most outages of a client.
+    /// A session that no command has used for this long ends. Measured in the group's time, in
+    /// whole microseconds. Default 1 hour: longer than most outages of a client.
     pub lifetime: Duration,
     /// The session is not opened if the group has this many already. Default 10,000. No session is
     /// ever closed to make room for another, because its client relies on it. Named requests do not
@@ -21,29 +21,31 @@ pub struct SessionLimits {
     pub sessions_max: u32,
     /// The largest number of concurrent commands, at most 4,096. Default 64.
     pub window_max: u32,
-    /// The size of the largest response that is kept, in bytes, at most 1 MiB. A client that repeats a
-    /// command with a larger response learns that the command was applied, without the response. Default 4
-    /// KiB.
+    /// The size of the largest response that is kept, in bytes, at most 1 MiB. A client that
+    /// repeats a command with a larger response learns that the command was applied, without the
+    /// response. Default 4 KiB.
     pub response_bytes_max: u32,
 }
 
-/// The limits of [named requests](super::execute_named_with). They are part of each request, so that every
-/// replica uses the same numbers.
+/// The limits of [named requests](super::execute_named_with). They are part of each request, so
+/// that every replica uses the same numbers.
 ///
-/// The defaults sustain 1,000 requests a second with responses of any size that is kept, and 7,000 with
-/// responses of 50 bytes.
+/// The defaults sustain 1,000 requests a second with responses of any size that is kept, and 7,000
+/// with responses of 50 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NamedLimits {
     /// How long the group remembers a request, in the group's time. Default 10 minutes.
     pub lifetime: Duration,
-    /// The size of the largest response that is kept, in bytes, at most 1 MiB. A client that repeats a
-    /// request with a larger response learns that it was applied, without the response. Default 1 KiB.
+    /// The size of the largest response that is kept, in bytes, at most 1 MiB. A client that
+    /// repeats a request with a larger response learns that it was applied, without the response.
+    /// Default 1 KiB.
     pub response_bytes_max: u32,
-    /// The size of the table of named requests, in bytes. Each request counts 200 bytes and its response. The
-    /// table is full when it has no room for 256 more of the largest responses, or a little later. A full table
-    /// rejects new names until old ones expire, and still answers repetitions. The bound holds if all clients
-    /// use the same limits. Default 1 GiB; at least room for 256 of the largest responses.
+    /// The size of the table of named requests, in bytes. Each request counts 200 bytes and its
+    /// response. The table is full when it has no room for 256 more of the largest responses, or a
+    /// little later. A full table rejects new names until old ones expire, and still answers
+    /// repetitions. The bound holds if all clients use the same limits. Default 1 GiB; at least
+    /// room for 256 of the largest responses.
     pub table_bytes_max: u64,
 }
 

@@ -29,9 +29,9 @@ use crate::state_machine::{
 
 /// Makes a machine apply each command of a session exactly once. See [`crate::sessions`].
 ///
-/// A command from outside a [`super::SessionClient`] is a plain one: the machine applies it as often as it
-/// is in the log, and its proposer gets the machine's own response. So a machine that is in use can be
-/// wrapped later; [`crate::sessions`] has the steps.
+/// A command from outside a [`super::SessionClient`] is a plain one: the machine applies it as
+/// often as it is in the log, and its proposer gets the machine's own response. So a machine that
+/// is in use can be wrapped later; [`crate::sessions`] has the steps.
 ///
 /// In [`StateMachine::restore`] the wrapped machine reads only its own bytes, without the table.
 /// Its [`SnapshotMeta`] has the size of these bytes, but the checksum of the whole snapshot.

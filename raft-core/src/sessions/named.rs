@@ -1,7 +1,8 @@
-//! The table of named requests. Each is one command that is applied once, and remembered until its deadline.
+//! The table of named requests. Each is one command that is applied once, and remembered until its
+//! deadline.
 //!
-//! A busy group remembers about a million of them. So an entry is small, and a snapshot shares the entries
-//! with the table instead of copying them.
+//! A busy group remembers about a million of them. So an entry is small, and a snapshot shares the
+//! entries with the table instead of copying them.
 
 #[cfg(test)]
 mod tests;
@@ -47,8 +48,8 @@ pub(super) struct Named {
     pub(super) answer: Option<Answer>,
 }
 
-/// The length and CRC of a command. It only selects the reply to a repetition, and never decides whether a
-/// command is applied, so replicas that do not know it keep the same state.
+/// The length and CRC of a command. It only selects the reply to a repetition, and never decides
+/// whether a command is applied, so replicas that do not know it keep the same state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint(pub(super) u64);
 
@@ -94,7 +95,8 @@ impl NamedTable {
         chunk.insert(at, named);
     }
 
-    /// Records the response to the request `id`. Returns false if the request has expired meanwhile.
+    /// Records the response to the request `id`. Returns false if the request has expired
+    /// meanwhile.
     pub(super) fn applied(&mut self, id: SessionId, response: &Bytes) -> bool {
         let chunk = self.requests.0.get_mut(&chunk_of(id));
         let named = chunk.and_then(|chunk| {
@@ -160,8 +162,8 @@ impl Named {
 }
 
 impl Fingerprint {
-    /// Stands for a command that is not compared. Every build that has no fingerprints stores this number in
-    /// their place.
+    /// Stands for a command that is not compared. Every build that has no fingerprints stores this
+    /// number in their place.
     pub(super) const UNKNOWN: Self = Self(1);
 
     pub(super) fn of(command: &[u8]) -> Self {

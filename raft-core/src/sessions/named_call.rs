@@ -24,7 +24,8 @@ pub(crate) async fn execute_at_node(
     let within = within.min(TIMEOUT_MAX);
     let deadline = Instant::now() + within;
     let attempt = |now: ClusterTime| {
-        // The lifetime counts from the entry, which the leader may append at any time until the caller gives up.
+        // The lifetime counts from the entry, which the leader may append at any time until the
+        // caller gives up.
         let latest = now.plus(within.min(limits.lifetime));
         let left = deadline.saturating_duration_since(Instant::now());
         execute_named_with(node, name, command.clone(), limits, latest, left)
@@ -33,8 +34,8 @@ pub(crate) async fn execute_at_node(
     let outcome = Outcome::NeverApplied;
     if let Some(now) = node.estimated_time() {
         match attempt(now).await {
-            // The estimate was too early. A new deadline is safe only if no attempt can have been applied, because the group has
-            // forgotten the name by now.
+            // The estimate was too early. A new deadline is safe only if no attempt can have been
+            // applied, because the group has forgotten the name by now.
             Err(SessionError::Expired { outcome: found }) if found == outcome => {}
             executed => return executed,
         }

@@ -17,15 +17,16 @@ use crate::time::ClusterTime;
 /// to use it, and to close it. This is for programs that end after one change, such as a
 /// command-line tool. The command is a [named request](execute_named) with a random name.
 ///
-/// `now` is the group's current time, from the leader's [`RaftStatus::time`]. The command is applied within
-/// [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for that long. Choose a
-/// lifetime longer than `within`. If `now` is further back than the lifetime, the command is rejected.
+/// `now` is the group's current time, from the leader's [`RaftStatus::time`]. The command is
+/// applied within [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for
+/// that long. Choose a lifetime longer than `within`. If `now` is further back than the lifetime,
+/// the command is rejected.
 ///
 /// [`RaftStatus::time`]: crate::node::RaftStatus::time
 ///
 /// # Errors
-/// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied, as far as
-/// that is known.
+/// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied, as
+/// far as that is known.
 pub async fn execute_once<P: Proposer>(
     proposer: &P,
     command: impl Into<Bytes>,
@@ -42,9 +43,10 @@ pub async fn execute_once<P: Proposer>(
 /// a different proposer. It gets the first response instead. Use it in a server whose clients send
 /// an idempotency key, and may retry at a different server.
 ///
-/// Of `limits`, only the lifetime and the size of a response count. The table of named requests has its
-/// [default size](NamedLimits::table_bytes_max). With the default lifetime of an hour it sustains 1,000
-/// requests a second with responses of up to 90 bytes. [`execute_named_with`] sets the size too.
+/// Of `limits`, only the lifetime and the size of a response count. The table of named requests has
+/// its [default size](NamedLimits::table_bytes_max). With the default lifetime of an hour it
+/// sustains 1,000 requests a second with responses of up to 90 bytes. [`execute_named_with`] sets
+/// the size too.
 ///
 /// # Errors
 /// As [`execute_named_with`].
@@ -72,8 +74,8 @@ pub async fn execute_named<P: Proposer>(
 /// [`NamedLimits::response_bytes_max`] higher than needed.
 ///
 /// # Errors
-/// As [`execute_once`]. [`SessionError::TooManySessions`] if the table of named requests is full, and
-/// [`SessionError::NameReused`] if the group remembers a different command under this name.
+/// As [`execute_once`]. [`SessionError::TooManySessions`] if the table of named requests is full,
+/// and [`SessionError::NameReused`] if the group remembers a different command under this name.
 pub async fn execute_named_with<P: Proposer>(
     proposer: &P,
     name: u128,
@@ -88,15 +90,18 @@ pub async fn execute_named_with<P: Proposer>(
         .response)
 }
 
-/// As [`execute_named_with`], for a command whose bytes may differ in a retry, because it has a `HashMap`, a timestamp or a random
-/// ID. `request_hash` is a hash of the client's request from which the command was built.
+/// As [`execute_named_with`], for a command whose bytes may differ in a retry, because it has a
+/// `HashMap`, a timestamp or a random ID. `request_hash` is a hash of the client's request from
+/// which the command was built.
 ///
-/// A retry gets the first response if its command or its hash is the same. If only the hash is, the retry takes a second entry.
-/// The group keeps about 20 bits of the hash, so one in a million reuses of a name
-/// for a different request gets the first response instead of an error. The name is remembered for up to a second longer.
+/// A retry gets the first response if its command or its hash is the same. If only the hash is, the
+/// retry takes a second entry. The group keeps about 20 bits of the hash, so one in a million
+/// reuses of a name for a different request gets the first response instead of an error. The name
+/// is remembered for up to a second longer.
 ///
 /// # Errors
-/// As [`execute_named_with`]. [`SessionError::NameReused`] only if both the command and the hash differ.
+/// As [`execute_named_with`]. [`SessionError::NameReused`] only if both the command and the hash
+/// differ.
 pub async fn execute_named_from<P: Proposer>(
     proposer: &P,
     name: u128,

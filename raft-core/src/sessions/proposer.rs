@@ -8,14 +8,14 @@ use bytes::Bytes;
 use crate::node::{Applied, Node, Outcome, ProposeError, ProposeOptions, StopReason};
 use crate::report::RoleName;
 
-/// Something that passes commands to the group's leader: a node, several nodes of one process, or your own
-/// client of remote nodes.
+/// Something that passes commands to the group's leader: a node, several nodes of one process, or
+/// your own client of remote nodes.
 pub trait Proposer: Send + Sync {
     /// Proposes a command, and resolves within about `within`.
     ///
     /// # Errors
-    /// [`ProposeError`]. Its outcome decides what the caller is told. So if the answer is lost, return an
-    /// error with [`Outcome::Unknown`].
+    /// [`ProposeError`]. Its outcome decides what the caller is told. So if the answer is lost,
+    /// return an error with [`Outcome::Unknown`].
     fn propose(
         &self,
         command: Bytes,

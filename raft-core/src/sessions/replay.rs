@@ -1,4 +1,5 @@
-//! Tells a subscription which commands in the log were applied, and which were repeated or rejected.
+//! Tells a subscription which commands in the log were applied, and which were repeated or
+//! rejected.
 //!
 //! A subscriber must not see a retry twice, but no node stores these decisions. They follow from
 //! the table in a snapshot and the entries after it, and never depend on a response. So a copy of
@@ -20,7 +21,8 @@ use crate::state_machine::{Committed, Replay};
 pub(super) fn begin(last: LogIndex, snapshot: &mut dyn Read) -> Result<Box<dyn Replay>, String> {
     let (mut table, rest) = saved::read_snapshot(snapshot).map_err(|error| error.to_string())?;
     if rest.table_bytes == 0 {
-        // A table has a checksum of its own. Only that of the whole snapshot proves that there is none.
+        // A table has a checksum of its own. Only that of the whole snapshot proves that there is
+        // none.
         io::copy(snapshot, &mut io::sink()).map_err(|error| error.to_string())?;
     }
     table.end_after(last);

@@ -61,7 +61,8 @@ impl From<Answer> for Reply {
     }
 }
 
-/// Without these bytes, the response of a machine without [`super::Sessions`] might be taken for a reply.
+/// Without these bytes, the response of a machine without [`super::Sessions`] might be taken for a
+/// reply.
 const MAGIC: &[u8; 4] = &[0xfb, 0xa2, 0x76, 0xed];
 /// The bytes before the response in [`Reply::Applied`].
 const APPLIED: &[u8; 5] = &[MAGIC[0], MAGIC[1], MAGIC[2], MAGIC[3], 0];

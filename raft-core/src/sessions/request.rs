@@ -15,9 +15,10 @@
 //! | 6 once | token (16), until in microseconds (8), sessions (4), response bytes (4) |
 //! | 7, 8 | an [`Envelope`] |
 //!
-//! Any other bytes are a command for the machine, including those in the log from before the machine was in
-//! [`super::Sessions`]. The magic is eight random bytes, and the first of them occurs in no text, so no
-//! program writes them by accident. A command that begins with them all the same gets a header of kind 5.
+//! Any other bytes are a command for the machine, including those in the log from before the
+//! machine was in [`super::Sessions`]. The magic is eight random bytes, and the first of them
+//! occurs in no text, so no program writes them by accident. A command that begins with them all
+//! the same gets a header of kind 5.
 //!
 //! Two special values select a different reply without a new kind of request: the session ID
 //! [`USAGE`], and a limit that asks to [compare commands](Once::compares_commands). They change the
@@ -98,21 +99,21 @@ pub struct UnknownRequest {
     pub(crate) kind: u8,
 }
 
-/// Makes a command without a session, for a machine in [`super::Sessions`]. It is applied as often as it is
-/// in the log, and its proposer gets the machine's own response.
+/// Makes a command without a session, for a machine in [`super::Sessions`]. It is applied as often
+/// as it is in the log, and its proposer gets the machine's own response.
 ///
-/// Nearly every command is returned unchanged, and could be proposed without this function. Only one that
-/// begins like a session's gets a header. So a program needs this function only if an untrusted client
-/// chooses the first bytes of its commands.
+/// Nearly every command is returned unchanged, and could be proposed without this function. Only
+/// one that begins like a session's gets a header. So a program needs this function only if an
+/// untrusted client chooses the first bytes of its commands.
 pub fn plain(command: impl Into<Bytes>) -> Bytes {
     Request::Plain(command.into()).encode()
 }
 
-/// The machine's own command in a payload that is proposed or in the log. `None` if the payload only opens,
-/// renews or closes a session.
+/// The machine's own command in a payload that is proposed or in the log. `None` if the payload
+/// only opens, renews or closes a session.
 ///
-/// For programs that print a log, and for programs that propose payloads that others have encoded. The
-/// latter must not propose a payload that is rejected here.
+/// For programs that print a log, and for programs that propose payloads that others have encoded.
+/// The latter must not propose a payload that is rejected here.
 ///
 /// # Errors
 /// [`UnknownRequest`].
@@ -166,7 +167,8 @@ impl Request {
         self.encode_with(command)
     }
 
-    /// As [`Request::encode`], with `command` in place of its own. That saves sharing the command's memory.
+    /// As [`Request::encode`], with `command` in place of its own. That saves sharing the command's
+    /// memory.
     pub(super) fn encode_with(&self, command: &[u8]) -> Bytes {
         let mut header = [0; HEADER_BYTES_MAX];
         let mut rest = &mut header[..];
@@ -197,8 +199,9 @@ impl Request {
         [header.split_at(length).0, command].concat().into()
     }
 
-    /// Decodes any bytes. The command shares their memory. Bytes that no client of this version encodes,
-    /// such as a header that is truncated, are a plain command, because no command may be skipped.
+    /// Decodes any bytes. The command shares their memory. Bytes that no client of this version
+    /// encodes, such as a header that is truncated, are a plain command, because no command may be
+    /// skipped.
     ///
     /// # Errors
     /// [`UnknownRequest`] if a later version has written it.
@@ -225,13 +228,14 @@ impl Request {
         Ok(Self::decode_fields(*kind, fields, bytes).unwrap_or_else(plain))
     }
 
-    /// Decodes a command from an entry of format 1. Its prefix is too short to tell it from a machine's own
-    /// command in any later entry. The fields are the same.
+    /// Decodes a command from an entry of format 1. Its prefix is too short to tell it from a
+    /// machine's own command in any later entry. The fields are the same.
     pub(super) fn decode_first_format(bytes: Bytes) -> Self {
         let [FIRST_MAGIC, 1, kind @ OPEN..=PLAIN, 0, fields @ ..] = bytes.as_ref() else {
             return Self::Plain(bytes);
         };
-        // A malformed request had no effect, and neither has this one: no session has the index zero.
+        // A malformed request had no effect, and neither has this one: no session has the index
+        // zero.
         let nothing = Self::KeepAlive(SessionId::new(LogIndex::ZERO));
         Self::decode_fields(*kind, fields, &bytes).unwrap_or(nothing)
     }
@@ -286,8 +290,8 @@ impl Request {
 }
 
 impl Once {
-    /// Whether the client wants an error if the name is in use for a different command, and understands that
-    /// reply. Otherwise it gets the response to the other command.
+    /// Whether the client wants an error if the name is in use for a different command, and
+    /// understands that reply. Otherwise it gets the response to the other command.
     pub(super) fn compares_commands(&self) -> bool {
         self.sessions_max % LIMIT_STEP == COMPARES
     }
@@ -297,7 +301,8 @@ impl Once {
         Some(limit - limit.checked_sub(COMPARES)? % LIMIT_STEP)
     }
 
-    /// The limits of the request, as those of a session. It ends at `until` and not by its lifetime.
+    /// The limits of the request, as those of a session. It ends at `until` and not by its
+    /// lifetime.
     fn limits(&self) -> SessionLimits {
         SessionLimits {
             lifetime: Duration::from_micros(1),

@@ -1,12 +1,12 @@
 //! Limits sessions and named requests separately, so that a flood of one cannot lock out the other.
 //!
-//! Replicas admit a session or a named request by one rule: both tables together hold fewer entries than
-//! the number in the request. Stored entries replay by that rule, so
-//! it must not change. The client chooses the number:
+//! Replicas admit a session or a named request by one rule: both tables together hold fewer entries
+//! than the number in the request. Stored entries replay by that rule, so it must not change. The
+//! client chooses the number:
 //!
 //! 1. The first attempt uses a number that is safe without knowing the tables.
-//! 2. If that is rejected, the client asks for the [usage](super::request::USAGE) of the tables. If its own
-//!    table has room, it repeats the request with a number that leaves the other table out.
+//! 2. If that is rejected, the client asks for the [usage](super::request::USAGE) of the tables. If
+//!    its own table has room, it repeats the request with a number that leaves the other table out.
 
 use super::limits::{NAMED_BYTES, NamedLimits};
 use super::request::Once;
@@ -20,7 +20,8 @@ pub(super) enum TableLimit {
     Named(NamedLimits),
 }
 
-/// The number of named requests that may arrive between the two steps without taking a session's place.
+/// The number of named requests that may arrive between the two steps without taking a session's
+/// place.
 const HEADROOM: u64 = 4_096;
 
 impl TableLimit {

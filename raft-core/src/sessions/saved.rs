@@ -1,10 +1,11 @@
 //! Serializes the session table: into a snapshot, before the machine's own bytes, and into the
 //! records of a durable machine.
 //!
-//! While no session is open, a snapshot holds only the machine's bytes, as without [`super::Sessions`]. So
-//! older snapshots can be read, and members with and without sessions read each other's. An empty table is
-//! written only if the machine's own bytes begin like a table, or are a checkpoint or a placeholder. The magic is
-//! random. Version 1 has the magic `sessions` and the same layout, and is read too.
+//! While no session is open, a snapshot holds only the machine's bytes, as without
+//! [`super::Sessions`]. So older snapshots can be read, and members with and without sessions read
+//! each other's. An empty table is written only if the machine's own bytes begin like a table, or
+//! are a checkpoint or a placeholder. The magic is random. Version 1 has the magic `sessions` and
+//! the same layout, and is read too.
 //!
 //! ```text
 //!  snapshot: | magic (8) | version (4) | count (4) | count records | crc32c of all (4) | machine ...
@@ -13,9 +14,9 @@
 //!  answer:   | sequence (8) | length (4), or 0xffffffff if too large | response ... |
 //! ```
 //!
-//! All numbers are little-endian, times are in microseconds. A named request is a record with one answer, and
-//! its name (16) at the end. It has no lifetime, so that field holds the fingerprint of its command. Every
-//! release reads the field and writes it back unchanged.
+//! All numbers are little-endian, times are in microseconds. A named request is a record with one
+//! answer, and its name (16) at the end. It has no lifetime, so that field holds the fingerprint of
+//! its command. Every release reads the field and writes it back unchanged.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -74,8 +75,8 @@ pub(super) fn read_snapshot(
     Ok((table, MachinePart { table_bytes, first }))
 }
 
-/// Reads the table at the start of a backup, and returns the bytes that replace what was read: a table with only
-/// the named requests. Their names do not depend on the log.
+/// Reads the table at the start of a backup, and returns the bytes that replace what was read: a
+/// table with only the named requests. Their names do not depend on the log.
 pub(super) fn without_client_sessions(from: &mut dyn Read) -> Result<Vec<u8>, StateMachineError> {
     let (table, mut own) = read_snapshot(from)?;
     if own.table_bytes > 0 {
@@ -107,8 +108,8 @@ pub(crate) fn skip_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachi
     Ok(Read::chain(io::Cursor::new(own.first), from))
 }
 
-/// For a machine without [`super::Sessions`]: returns its snapshot, or an error if the snapshot contains
-/// sessions.
+/// For a machine without [`super::Sessions`]: returns its snapshot, or an error if the snapshot
+/// contains sessions.
 pub(crate) fn reject_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {
     match begins_with_table(from)? {
         (false, first) => Ok(Read::chain(io::Cursor::new(first), from)),
@@ -129,8 +130,8 @@ fn is_table_head(first: &[u8]) -> bool {
     first.starts_with(MAGIC) || first == FIRST_HEAD
 }
 
-/// Passes on the bytes of a machine without sessions, and writes an empty table before them if they would
-/// be taken for a table.
+/// Passes on the bytes of a machine without sessions, and writes an empty table before them if they
+/// would be taken for a table.
 struct WithoutTable<'a> {
     out: &'a mut dyn Write,
     /// The first bytes, as long as they may turn out to be the head of a table.

@@ -26,7 +26,8 @@ use crate::state_machine::meter::MeterReading;
 use crate::state_machine::{StateHasher, StateMachineError};
 use crate::time::ClusterTime;
 
-/// Every open session and named request. Replicas that have applied the same entries have equal tables.
+/// Every open session and named request. Replicas that have applied the same entries have equal
+/// tables.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Table {
     sessions: BTreeMap<SessionId, Session>,
@@ -88,8 +89,9 @@ impl Session {
 }
 
 impl FrozenTable {
-    /// Adds what decides whether a command is applied. Responses are left out, because equal ones may be encoded
-    /// differently, as a `HashMap` is. So are fingerprints, which old stored requests lack.
+    /// Adds what decides whether a command is applied. Responses are left out, because equal ones
+    /// may be encoded differently, as a `HashMap` is. So are fingerprints, which old stored
+    /// requests lack.
     pub(super) fn add_to(&self, hasher: &mut StateHasher<'_>) -> Result<(), StateMachineError> {
         for (id, session) in &self.sessions {
             let id = id.index().get().to_le_bytes();
@@ -123,12 +125,12 @@ impl Table {
         has_room
     }
 
-    /// The entry of a named request. The first copy of the request in the log creates it under `id`; later
-    /// ones find it, and so does a lookup with the same [`Origin`].
+    /// The entry of a named request. The first copy of the request in the log creates it under
+    /// `id`; later ones find it, and so does a lookup with the same [`Origin`].
     ///
     /// # Errors
-    /// The reply if it is too late for the request, if its name is in use for a different command, or if the
-    /// tables have too many entries.
+    /// The reply if it is too late for the request, if its name is in use for a different command,
+    /// or if the tables have too many entries.
     pub(super) fn open_once(
         &mut self,
         id: SessionId,
@@ -173,13 +175,14 @@ impl Table {
         Ok(id)
     }
 
-    /// Counts both tables, because stored entries replay by this rule. Clients choose the limit accordingly (`room.rs`).
+    /// Counts both tables, because stored entries replay by this rule. Clients choose the limit
+    /// accordingly (`room.rs`).
     fn has_room(&self, entries_max: u32) -> bool {
         self.len() < usize::try_from(entries_max).unwrap_or(usize::MAX)
     }
 
-    /// Inserts an entry that was saved. Returns false if its id or its name is taken: a deadline without an
-    /// entry would never expire.
+    /// Inserts an entry that was saved. Returns false if its id or its name is taken: a deadline
+    /// without an entry would never expire.
     #[must_use]
     pub(super) fn insert_saved(&mut self, id: SessionId, saved: Saved) -> bool {
         if self.sessions.contains_key(&id) || self.named.get(id).is_some() {

@@ -18,8 +18,8 @@ use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use crate::time::ClusterTime;
 
-/// Counts its commands and responds with the count. The command `fail` is an error; `long` gets a long
-/// response.
+/// Counts its commands and responds with the count. The command `fail` is an error; `long` gets a
+/// long response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Counter {
     applied: Vec<Bytes>,
@@ -259,7 +259,8 @@ fn members_with_and_without_sessions_are_equal_until_one_is_opened() {
     assert_eq!(bytes, snapshot_of(&mut bare));
     let mut later = restored(&bytes).unwrap();
     assert_eq!(later.machine().applied, commands);
-    // After a session was open, the machine alone can read a snapshot only if the session has ended.
+    // After a session was open, the machine alone can read a snapshot only if the session has
+    // ended.
     apply(&mut later, 4, &[Request::Open(limits())]);
     assert_ne!(snapshot_of(&mut later), bytes);
     let closed = Request::Close(SessionId::new(LogIndex::new(4)));

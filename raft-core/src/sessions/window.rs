@@ -36,7 +36,8 @@ struct Slots {
     waiting: WaitingLine<oneshot::Sender<u64>>,
 }
 
-/// A command in the window. When this is dropped, the command is settled: the client will not repeat it.
+/// A command in the window. When this is dropped, the command is settled: the client will not
+/// repeat it.
 #[derive(Debug)]
 pub struct Ticket {
     window: Arc<Window>,

@@ -1,8 +1,8 @@
 //! Keeps a snapshot from a forked history from overwriting a replica's data (rule 227).
 //!
-//! A group can fork if an operator puts an old disk back. `AppendEntries` from the other branch fails
-//! the consistency check, but a snapshot names no previous entry. So the snapshot's last entry and
-//! its membership are compared with those that the replica has committed.
+//! A group can fork if an operator puts an old disk back. `AppendEntries` from the other branch
+//! fails the consistency check, but a snapshot names no previous entry. So the snapshot's last
+//! entry and its membership are compared with those that the replica has committed.
 
 use std::sync::Arc;
 

@@ -29,13 +29,15 @@ pub(crate) struct Capabilities {
     pub(crate) is_on_disk: bool,
     /// Set if the machine's database may have data from before its replica.
     pub(crate) ownership: Option<Arc<Ownership>>,
-    /// Whether the log stores the initial state of the first leader, because the machine computes its own at each start.
+    /// Whether the log stores the initial state of the first leader, because the machine computes
+    /// its own at each start.
     pub(crate) stores_first_state: bool,
     /// Set if the machine has sessions.
     pub(crate) replay: Option<BeginReplay>,
     /// Set if the machine has sessions.
     pub(crate) session_meter: Option<SessionMeter>,
-    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
+    /// Reads the first bytes of a backup from a different log, and returns those that take their
+    /// place.
     pub(crate) rewrite_head: fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>,
     /// Set if the machine rewrites backups before they are stored.
     pub(crate) convert_backup: Option<ConvertBackup>,

@@ -57,9 +57,9 @@ impl DigestView {
         }
     }
 
-    /// Sets the version of the records' encoding, which is zero by default. Raise it when a new program makes different
-    /// records of the same state. Digests of different versions are not compared.
-    /// Neither are those of programs with different command versions.
+    /// Sets the version of the records' encoding, which is zero by default. Raise it when a new
+    /// program makes different records of the same state. Digests of different versions are not
+    /// compared. Neither are those of programs with different command versions.
     #[must_use]
     pub fn version(self, version: u32) -> Self {
         Self { version, ..self }
@@ -98,8 +98,9 @@ impl DigestView {
 }
 
 impl StateHasher<'_> {
-    /// Adds one record, such as a key and its value. The order and the boundaries of its fields count, and so does a
-    /// repeated record. The order of the records does not: for a list, make the position a field.
+    /// Adds one record, such as a key and its value. The order and the boundaries of its fields
+    /// count, and so does a repeated record. The order of the records does not: for a list, make
+    /// the position a field.
     ///
     /// # Errors
     /// [`StateMachineError`] if the node is stopping. Return it.

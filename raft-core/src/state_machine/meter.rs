@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The size of the tables of [`Sessions`](crate::sessions::Sessions) after the last applied command. Entries
-/// expire only when a command is applied, so the numbers do not fall while the group is idle.
+/// The size of the tables of [`Sessions`](crate::sessions::Sessions) after the last applied
+/// command. Entries expire only when a command is applied, so the numbers do not fall while the
+/// group is idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionUsage {
@@ -20,7 +21,8 @@ pub struct SessionUsage {
 
 /// Reads the [`SessionUsage`] of a machine that a node owns. Get it from
 /// [`Sessions::meter`](crate::sessions::Sessions::meter), and pass it to
-/// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter). Clones read the same machine.
+/// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter). Clones read the same
+/// machine.
 #[derive(Clone, Debug, Default)]
 pub struct SessionMeter(Arc<Mutex<MeterReading>>);
 
@@ -28,7 +30,8 @@ pub struct SessionMeter(Arc<Mutex<MeterReading>>);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MeterReading {
     pub(crate) usage: SessionUsage,
-    /// Whether a named request lacks the fingerprint of its command, as those of the first format do.
+    /// Whether a named request lacks the fingerprint of its command, as those of the first format
+    /// do.
     pub(crate) has_uncompared_names: bool,
 }
 

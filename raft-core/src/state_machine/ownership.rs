@@ -31,7 +31,8 @@ pub(crate) struct Owner {
     pub(crate) group: GroupId,
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// Tells two clusters of one name apart. `None` until the replica has applied the group's bootstrap.
+    /// Tells two clusters of one name apart. `None` until the replica has applied the group's
+    /// bootstrap.
     pub(crate) founding: Option<FoundingId>,
 }
 
@@ -42,7 +43,8 @@ pub(crate) enum Standing {
     /// It may be older than its replica.
     #[default]
     Unknown,
-    /// The replica's directory has no data. So the database is new, unless the machine keeps it elsewhere.
+    /// The replica's directory has no data. So the database is new, unless the machine keeps it
+    /// elsewhere.
     Blank,
     /// It began with its replica, and has not changed since.
     New,
@@ -107,7 +109,8 @@ impl Ownership {
         facts.standing = standing;
     }
 
-    /// Makes this replica the owner from the next transaction on. Fails for the database of a different cluster, group or node.
+    /// Makes this replica the owner from the next transaction on. Fails for the database of a
+    /// different cluster, group or node.
     pub(crate) fn bind(&self, binding: Binding) -> Result<(), StateMachineError> {
         let replica = binding.replica;
         let mut facts = self.0.lock();
@@ -142,7 +145,8 @@ impl Ownership {
         self.0.lock().current
     }
 
-    /// Whether the database is that of an earlier replica of this node and group. Its position then means nothing.
+    /// Whether the database is that of an earlier replica of this node and group. Its position then
+    /// means nothing.
     pub(crate) fn is_left_over(&self) -> bool {
         self.0.lock().is_left_over
     }
@@ -215,8 +219,8 @@ impl Ownership {
         }
     }
 
-    /// Keeps a copy of the machine's database if that lacks the group's records. A snapshot at `replaced_at` is about to replace
-    /// it. Blocks.
+    /// Keeps a copy of the machine's database if that lacks the group's records. A snapshot at
+    /// `replaced_at` is about to replace it. Blocks.
     pub(crate) fn keep_copy(
         &self,
         machine: &mut dyn StateMachine,
@@ -224,7 +228,8 @@ impl Ownership {
     ) -> Result<(), StateMachineError> {
         let has_position = machine.last_applied().is_some();
         let facts = self.0.lock();
-        // An earlier replica that has applied no command has only rows from before the group, which it may never have sent.
+        // An earlier replica that has applied no command has only rows from before the group, which
+        // it may never have sent.
         let is_of_group = has_position || (facts.is_left_over && facts.found_at.index > BOOTSTRAP);
         let Some(data_directory) = facts.data_directory.clone().filter(|_| !is_of_group) else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule 409).
+//! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule
+//! 409).
 //!
 //! Such a database is usually empty, or an old copy of the group's data. But it may have the only
 //! copy of some rows, and neither its size nor anything else tells that. So its copy stays until an
@@ -39,7 +40,8 @@ struct Hashing<W> {
 const FOLDER: &str = "replaced";
 
 impl DatabaseCopy {
-    /// Stores the database's snapshot durably. The state that replaces it ends at `replaced_at`. Blocks.
+    /// Stores the database's snapshot durably. The state that replaces it ends at `replaced_at`.
+    /// Blocks.
     pub(super) fn keep(
         &self,
         view: SnapshotView,
@@ -92,8 +94,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk.
-    /// Returns its path and its size.
+    /// A copy is named by its content. So a node that keeps failing after the copy does not fill
+    /// its disk. Returns its path and its size.
     fn write(
         &self,
         view: SnapshotView,
@@ -123,7 +125,8 @@ impl DatabaseCopy {
     }
 }
 
-/// Deletes the copies of a group's databases that began with their replica. Any other copy stays. Blocks.
+/// Deletes the copies of a group's databases that began with their replica. Any other copy stays.
+/// Blocks.
 ///
 /// # Errors
 /// [`StateMachineError`] with the path, if the disk fails.

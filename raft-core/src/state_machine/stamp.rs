@@ -2,15 +2,17 @@
 //! to a command as a *stamp*, and every replica uses those. A *preparation* is an entry without a
 //! command that the machine needs first, such as a schema migration.
 //!
-//! A stamp surrounds the whole payload. So sessions, subscriptions and shapes see the command without it, and the repetitions
-//! of a command may have different stamps. The header continues the kinds of `sessions/request.rs`:
+//! A stamp surrounds the whole payload. So sessions, subscriptions and shapes see the command
+//! without it, and the repetitions of a command may have different stamps. The header continues the
+//! kinds of `sessions/request.rs`:
 //!
 //! ```text
 //! stamped:      | magic (8) | 2 | 7 | length of the stamp (4, little endian) | stamp | payload |
 //! preparation:  | magic (8) | 2 | 8 | the machine's own bytes |
 //! ```
 //!
-//! A stamp and a preparation begin with their format, 1 or 2. Format 2 continues with a description of the proposer's program:
+//! A stamp and a preparation begin with their format, 1 or 2. Format 2 continues with a description
+//! of the proposer's program:
 //!
 //! ```text
 //! | 2 | length of the description (2, little endian) | description | further bytes |
@@ -48,15 +50,16 @@ pub trait Stamper: Any + Send + Sync {
     /// Whether [`Stamper::next_preparation`] is known to return nothing.
     fn is_prepared(&self) -> bool;
 
-    /// An entry of format 1 that the machine needs before the next command, such as a migration. The node asks again when it
-    /// has applied that entry.
+    /// An entry of format 1 that the machine needs before the next command, such as a migration.
+    /// The node asks again when it has applied that entry.
     fn next_preparation(&self) -> NextPreparation<'_>;
 
     /// Whether commands may be proposed without stamps and preparations while some member is too
     /// old for them.
     fn is_optional(&self) -> bool;
 
-    /// The format that the node tries first. It uses an earlier one while a member does not know this one.
+    /// The format that the node tries first. It uses an earlier one while a member does not know
+    /// this one.
     fn latest_format(&self) -> u16 {
         1
     }
@@ -69,7 +72,8 @@ pub trait Stamper: Any + Send + Sync {
         self.stamp()
     }
 
-    /// As [`Stamper::next_preparation`], in any format up to the latest. An entry may have `bytes_max` with its envelope.
+    /// As [`Stamper::next_preparation`], in any format up to the latest. An entry may have
+    /// `bytes_max` with its envelope.
     fn next_preparation_in(&self, _format: u16, _bytes_max: usize) -> NextPreparation<'_> {
         self.next_preparation()
     }
@@ -151,7 +155,8 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// The description of the proposer's program, and the bytes after it. `None` unless `own` has format 2.
+    /// The description of the proposer's program, and the bytes after it. `None` unless `own` has
+    /// format 2.
     pub fn split_program(own: &[u8]) -> Option<(&[u8], &[u8])> {
         let (length, rest) = own.strip_prefix(&[2])?.split_first_chunk()?;
         rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))

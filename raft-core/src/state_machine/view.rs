@@ -50,8 +50,9 @@ impl SnapshotView {
         Self::new(move |out| Ok(out.write_all(&bytes)?))
     }
 
-    /// A view for a database that can only export to a file. `export` runs on the thread that writes the view, and creates
-    /// the file at the given path from a state that is frozen already. The library streams the file, and removes it.
+    /// A view for a database that can only export to a file. `export` runs on the thread that
+    /// writes the view, and creates the file at the given path from a state that is frozen already.
+    /// The library streams the file, and removes it.
     ///
     /// `bytes` is the file's expected size. If the file and the snapshot together would leave less
     /// free space than `disk_reserve`, the snapshot fails before `export` is called.
@@ -71,8 +72,9 @@ impl SnapshotView {
 
     /// Declines to take a snapshot now, for instance during a bulk load.
     ///
-    /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
-    /// log, and [asks again](crate::node::Status::snapshot_failure) later. A backup that waits for this snapshot fails.
+    /// The node continues, and treats it as a snapshot that could not be written: it reports
+    /// `reason`, keeps its log, and [asks again](crate::node::Status::snapshot_failure) later. A
+    /// backup that waits for this snapshot fails.
     pub fn declined(reason: impl fmt::Display) -> Self {
         Self::of(Body::Declined(reason.to_string()))
     }
@@ -88,16 +90,22 @@ impl SnapshotView {
     /// named. Otherwise the node takes a whole snapshot. If the machine later starts with a state
     /// so old that the log lacks the entries after it, the node reports corruption.
     ///
-    /// The node calls `snapshot` only for a member that needs purged entries, for a backup, and for `Node::snapshot`. So **the database
-    /// is the node's only copy of the state**, which has these consequences:
+    /// The node calls `snapshot` only for a member that needs purged entries, for a backup, and for
+    /// `Node::snapshot`. So **the database is the node's only copy of the state**, which has these
+    /// consequences:
     ///
-    /// - If the database is lost, a service with `self_repair` keeps its log and its vote, and gets the leader's state. Otherwise
-    ///   repair it like a node with a corrupt log. A sole voter needs a backup.
-    /// - No member can be sent a snapshot during a restore, so a restore begins only when every voter has caught up.
-    /// - `raftctl recover --from` uses only the node's own placeholders and checkpoints. Recover on a node whose database is intact.
-    /// - `raftctl migrate` copies the machine's files if they are inside the data directory, so the new one needs room for them.
+    /// - If the database is lost, a service with `self_repair` keeps its log and its vote, and gets
+    ///   the leader's state. Otherwise repair it like a node with a corrupt log. A sole voter needs
+    ///   a backup.
+    /// - No member can be sent a snapshot during a restore, so a restore begins only when every
+    ///   voter has caught up.
+    /// - `raftctl recover --from` uses only the node's own placeholders and checkpoints. Recover on
+    ///   a node whose database is intact.
+    /// - `raftctl migrate` copies the machine's files if they are inside the data directory, so the
+    ///   new one needs room for them.
     ///
-    /// `docs/internals/snapshots.md` in the repository describes how such a state is sent and restored.
+    /// `docs/internals/snapshots.md` in the repository describes how such a state is sent and
+    /// restored.
     pub fn placeholder() -> Self {
         Self::of(Body::Placeholder(None))
     }
@@ -106,8 +114,8 @@ impl SnapshotView {
     /// state reaches no backup and no other member. `check` runs first, on the thread that writes
     /// the view, and must not change the files of a checkpoint.
     ///
-    /// Return [`StateMachineError::corrupt`] to have the node repaired. After any other error the node continues
-    /// without this snapshot.
+    /// Return [`StateMachineError::corrupt`] to have the node repaired. After any other error the
+    /// node continues without this snapshot.
     #[must_use]
     pub fn checked<F>(self, check: F) -> Self
     where
@@ -119,7 +127,8 @@ impl SnapshotView {
     /// Writes the state.
     ///
     /// # Errors
-    /// [`StateMachineError`] of the machine or of `out`. A placeholder and a declined view have no state to write.
+    /// [`StateMachineError`] of the machine or of `out`. A placeholder and a declined view have no
+    /// state to write.
     pub fn write(self, out: &mut dyn Write) -> Result<(), StateMachineError> {
         Fuse::new(out).lend(|out| self.write_parts(out))
     }

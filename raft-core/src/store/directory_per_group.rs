@@ -26,8 +26,9 @@ use crate::id::{ChainLink, GroupId, LogIndex};
 /// A [`HostStore`] that opens a separate single-group store for each group, in a directory of its
 /// own. So any store can serve a host unchanged.
 ///
-/// Each group that writes costs an fsync, and each open group whatever files and threads its store needs. That suits
-/// hundreds of groups. To adopt the directory of a lone node, move it to `groups/ID` before the host starts.
+/// Each group that writes costs an fsync, and each open group whatever files and threads its store
+/// needs. That suits hundreds of groups. To adopt the directory of a lone node, move it to
+/// `groups/ID` before the host starts.
 ///
 /// ```
 /// # use raft_core::store::{DirectoryPerGroup, StoreError, Stores};
@@ -48,12 +49,12 @@ const CATALOG: &str = "catalog";
 const GROUPS: &str = "groups";
 
 impl DirectoryPerGroup {
-    /// Opens or creates the host's directory. `open` opens the stores in the directory of one group, which exists and may
-    /// be empty.
+    /// Opens or creates the host's directory. `open` opens the stores in the directory of one
+    /// group, which exists and may be empty.
     ///
     /// # Errors
-    /// [`StoreError::InUse`] if a different host has the directory, [`StoreError::Misuse`] if it has other files, such as
-    /// the stores of a lone node, and [`StoreError::Io`].
+    /// [`StoreError::InUse`] if a different host has the directory, [`StoreError::Misuse`] if it
+    /// has other files, such as the stores of a lone node, and [`StoreError::Io`].
     pub fn new(
         directory: impl Into<PathBuf>,
         open: impl FnMut(&Path) -> Result<Stores, StoreError> + Send + 'static,
@@ -79,7 +80,8 @@ impl DirectoryPerGroup {
 
         for folder in [CATALOG, GROUPS].map(|name| root.join(name)) {
             create_directory(&folder)?;
-            // A killed process may have left names that are not durable yet, and the host relies on them from now on.
+            // A killed process may have left names that are not durable yet, and the host relies on
+            // them from now on.
             sync_directory(&folder)?;
         }
         sync_directory(&root)?;
@@ -241,7 +243,8 @@ impl LogStore for OwnLog {
     }
 }
 
-/// Durably replaces each corrupt record in the catalog with `replacement`. Returns the errors of those records.
+/// Durably replaces each corrupt record in the catalog with `replacement`. Returns the errors of
+/// those records.
 ///
 /// # Errors
 /// [`StoreError::Io`].

@@ -162,7 +162,8 @@ impl StoreError {
         matches!(self, Self::Damaged { .. })
     }
 
-    /// Whether the disk is full or a quota is used up (`ENOSPC`, `EDQUOT`). The stored data is intact.
+    /// Whether the disk is full or a quota is used up (`ENOSPC`, `EDQUOT`). The stored data is
+    /// intact.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_lack_of_space(source))
     }

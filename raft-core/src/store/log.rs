@@ -12,12 +12,12 @@ use crate::id::{ChainLink, LogIndex};
 /// **Thread.** One thread owns the store and makes every call. Readers are separate values on other
 /// threads. Every call may block, unless [`LogStore::may_block`] says otherwise.
 ///
-/// **Order.** Calls take effect in order. After a crash the log holds the effect of some prefix of the
-/// calls since the last sync: never that of a later call without an earlier one, and never a part of an
-/// entry.
+/// **Order.** Calls take effect in order. After a crash the log holds the effect of some prefix of
+/// the calls since the last sync: never that of a later call without an earlier one, and never a
+/// part of an entry.
 ///
-/// **Durability.** When [`LogStore::sync`] returns, the effect of every earlier call is durable. Nothing is
-/// promised before. A store may keep calls in memory until then.
+/// **Durability.** When [`LogStore::sync`] returns, the effect of every earlier call is durable.
+/// Nothing is promised before. A store may keep calls in memory until then.
 ///
 /// **Checks.** The log is contiguous, and every entry [follows](Entry::follows) the one before it:
 /// indexes rise by one, terms never decrease, and each record contains its predecessor's checksum.
@@ -25,16 +25,18 @@ use crate::id::{ChainLink, LogIndex};
 /// [`StoreError::Damaged`] with the index if they fail. It never hides corruption by returning
 /// fewer entries.
 ///
-/// **Loss.** A store never opens with less than it has made durable, even if its process was killed. If a file
-/// is corrupt, missing or replaced by an older copy, the store returns an error or still has everything. A
-/// [`Watermark`](super::Watermark) detects the losses that checksums cannot.
+/// **Loss.** A store never opens with less than it has made durable, even if its process was
+/// killed. If a file is corrupt, missing or replaced by an older copy, the store returns an error
+/// or still has everything. A [`Watermark`](super::Watermark) detects the losses that checksums
+/// cannot.
 ///
-/// **Numbers.** Terms use all 64 bits, and indexes 63: a single restore can raise the index by 2^32 or more.
+/// **Numbers.** Terms use all 64 bits, and indexes 63: a single restore can raise the index by 2^32
+/// or more.
 ///
 /// **Lock.** While a store on files is open, opening it again fails with [`StoreError::InUse`].
 ///
-/// **Errors.** After any error the owner drops the store; it may open it again. After an error the effect
-/// of the failed call, and of those since the last sync, is unknown.
+/// **Errors.** After any error the owner drops the store; it may open it again. After an error the
+/// effect of the failed call, and of those since the last sync, is unknown.
 #[doc(alias("RaftLogStorage", "Storage", "WAL"))]
 pub trait LogStore: Send + 'static {
     /// The first and the last index of the log, buffered calls included.
@@ -43,8 +45,8 @@ pub trait LogStore: Send + 'static {
     /// [`StoreError`] if the bounds cannot be read.
     fn bounds(&self) -> Result<LogBounds, StoreError>;
 
-    /// Adds `entries` at the end. They are contiguous, and the first one follows the last entry of the log,
-    /// or the purged part if the log is empty.
+    /// Adds `entries` at the end. They are contiguous, and the first one follows the last entry of
+    /// the log, or the purged part if the log is empty.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] for a gap or a broken chain; nothing is appended then.
@@ -66,11 +68,11 @@ pub trait LogStore: Send + 'static {
     /// [`StoreError::Purged`] if `from` was purged.
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError>;
 
-    /// Removes the entries through `through`, which a durable snapshot replaces. Does nothing if `through`
-    /// is already purged.
+    /// Removes the entries through `through`, which a durable snapshot replaces. Does nothing if
+    /// `through` is already purged.
     ///
-    /// If the log does not hold exactly that entry, because it ends earlier or has a different entry at that
-    /// index, all entries are removed. The next entry then follows `through`.
+    /// If the log does not hold exactly that entry, because it ends earlier or has a different
+    /// entry at that index, all entries are removed. The next entry then follows `through`.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails.
@@ -95,7 +97,8 @@ pub trait LogStore: Send + 'static {
         self.sync()
     }
 
-    /// Opens a reader for another thread. It sees at least the entries that the last sync made durable.
+    /// Opens a reader for another thread. It sees at least the entries that the last sync made
+    /// durable.
     ///
     /// # Errors
     /// [`StoreError`] if no reader can be opened.
@@ -105,8 +108,8 @@ pub trait LogStore: Send + 'static {
     /// start. The node calls this once while it starts, and then reads only a few of the outlined
     /// entries. The default outline is empty, which is always correct.
     ///
-    /// Implement this if the store sees every record while it opens, or can look at records without copying them. The
-    /// outline must not contain an entry that another one has replaced.
+    /// Implement this if the store sees every record while it opens, or can look at records without
+    /// copying them. The outline must not contain an entry that another one has replaced.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails.
@@ -117,8 +120,9 @@ pub trait LogStore: Send + 'static {
     /// Frees the disk space of purged entries, if syncs do not do that by themselves. It must
     /// change no data, even if a crash interrupts it. By default it does nothing.
     ///
-    /// The node calls it between syncs, every few seconds while the disk is full. So a call with nothing to gain should be
-    /// cheap. A store that the groups of a host share implements [`HostStore::reclaim`](super::HostStore::reclaim) instead.
+    /// The node calls it between syncs, every few seconds while the disk is full. So a call with
+    /// nothing to gain should be cheap. A store that the groups of a host share implements
+    /// [`HostStore::reclaim`](super::HostStore::reclaim) instead.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails, which stops the replica. A lack of room for the work is
@@ -128,8 +132,8 @@ pub trait LogStore: Send + 'static {
         Ok(())
     }
 
-    /// Whether calls may block on a device. If this returns false, the node calls the store on its event
-    /// loop, which saves two hops between threads for each write.
+    /// Whether calls may block on a device. If this returns false, the node calls the store on its
+    /// event loop, which saves two hops between threads for each write.
     fn may_block(&self) -> bool {
         true
     }
@@ -138,13 +142,14 @@ pub trait LogStore: Send + 'static {
 /// Reads a log while another thread writes it.
 #[doc(alias = "RaftLogReader")]
 pub trait LogReader: Send + 'static {
-    /// Reads entries from `range.start` on: at least one, then as many as fit into `bytes_max` bytes of
-    /// records, and none at or after `range.end`. The range is not empty, and lies within the durable log.
+    /// Reads entries from `range.start` on: at least one, then as many as fit into `bytes_max`
+    /// bytes of records, and none at or after `range.end`. The range is not empty, and lies within
+    /// the durable log.
     ///
     /// # Errors
-    /// [`StoreError::Purged`] if the first entry was purged meanwhile, [`StoreError::Damaged`] with the
-    /// index of a record whose checksum fails, [`StoreError::Misuse`] if an entry in the range is neither
-    /// there nor purged.
+    /// [`StoreError::Purged`] if the first entry was purged meanwhile, [`StoreError::Damaged`] with
+    /// the index of a record whose checksum fails, [`StoreError::Misuse`] if an entry in the range
+    /// is neither there nor purged.
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError>;
 }
 
@@ -168,8 +173,8 @@ impl LogBounds {
         self.purged.id.index == self.last.id.index
     }
 
-    /// For stores: checks that `entries` are contiguous and follow the last entry. Returns the link of the
-    /// last of them. `place` names the store in the error.
+    /// For stores: checks that `entries` are contiguous and follow the last entry. Returns the link
+    /// of the last of them. `place` names the store in the error.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] for a gap or a broken chain.

@@ -40,8 +40,8 @@ pub fn begin_new_incarnation(
     renew(stable, identity)
 }
 
-/// Completes a [`begin_new_incarnation`] that a crash has interrupted. Returns the new identity if there
-/// was anything to do.
+/// Completes a [`begin_new_incarnation`] that a crash has interrupted. Returns the new identity if
+/// there was anything to do.
 pub(crate) fn finish_new_incarnation(
     stable: &mut dyn StableStore,
 ) -> Result<Option<Identity>, StoreError> {

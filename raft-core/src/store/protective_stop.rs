@@ -6,8 +6,8 @@ use super::{StableKey, StableRecord, StableStore, StoreError};
 
 /// The reason why a node stopped although its stores worked: continuing would have lost data.
 ///
-/// The node writes this record when it stops, so that a supervisor cannot undo the protection by starting
-/// it again. A node does not start on such stores until an operator has looked at them and
+/// The node writes this record when it stops, so that a supervisor cannot undo the protection by
+/// starting it again. A node does not start on such stores until an operator has looked at them and
 /// [`ProtectiveStop::settle`] was called.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectiveStop {
@@ -40,8 +40,8 @@ impl ProtectiveStop {
         }
     }
 
-    /// Lets the node start on these stores again, durably. Returns the reason for the stop, or `None` if
-    /// there was none.
+    /// Lets the node start on these stores again, durably. Returns the reason for the stop, or
+    /// `None` if there was none.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails.

@@ -16,9 +16,9 @@ use crate::snapshot::SnapshotMeta;
 
 /// A read-only view of everything that a node stores, for tools that inspect, verify or copy.
 ///
-/// Each store crate has a function that opens its stores like this. It does not change a byte of their
-/// files, and fails while a node has them open. [`ReadOnlyStores::of`] gives the same view of stores that
-/// are open already.
+/// Each store crate has a function that opens its stores like this. It does not change a byte of
+/// their files, and fails while a node has them open. [`ReadOnlyStores::of`] gives the same view of
+/// stores that are open already.
 ///
 /// One thread owns the value; every call may block.
 pub struct ReadOnlyStores {
@@ -72,8 +72,8 @@ impl ReadOnlyStores {
         })
     }
 
-    /// For store crates: keeps `what` until the stores are closed, for instance a temporary directory that
-    /// holds them.
+    /// For store crates: keeps `what` until the stores are closed, for instance a temporary
+    /// directory that holds them.
     #[must_use]
     pub fn keeping(mut self, what: impl Any + Send) -> Self {
         self.kept.push(Box::new(what));

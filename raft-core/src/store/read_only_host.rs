@@ -13,8 +13,8 @@ use crate::id::GroupId;
 /// A read-only view of the groups of a stopped [`Host`](crate::host::Host), for tools that inspect
 /// or verify.
 ///
-/// The `open_host_read_only` of a store crate opens it. No host can start in the directory while this value, or the stores
-/// of one of its groups, exist. Every call may block.
+/// The `open_host_read_only` of a store crate opens it. No host can start in the directory while
+/// this value, or the stores of one of its groups, exist. Every call may block.
 pub struct ReadOnlyHostStore {
     place: String,
     catalog: BTreeMap<GroupId, Bytes>,
@@ -26,7 +26,8 @@ pub struct ReadOnlyHostStore {
 type ReadGroup<T> = Box<dyn Fn(GroupId) -> Result<T, StoreError> + Send>;
 
 impl ReadOnlyHostStore {
-    /// For store crates: `place` names the store in errors, and `open` opens a group of the `catalog`.
+    /// For store crates: `place` names the store in errors, and `open` opens a group of the
+    /// `catalog`.
     pub fn new(
         place: String,
         catalog: impl IntoIterator<Item = (GroupId, Bytes)>,
@@ -62,8 +63,8 @@ impl ReadOnlyHostStore {
     /// Opens the stores of one group.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the group may have lost a vote or an entry, [`StoreError::Misuse`] if it is not in the
-    /// catalog, [`StoreError::Io`].
+    /// [`StoreError::Damaged`] if the group may have lost a vote or an entry,
+    /// [`StoreError::Misuse`] if it is not in the catalog, [`StoreError::Io`].
     pub fn open(&self, group: GroupId) -> Result<ReadOnlyStores, StoreError> {
         if !self.catalog.contains_key(&group) {
             let detail = format!("this host has no replica of group {group}");

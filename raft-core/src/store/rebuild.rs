@@ -77,8 +77,8 @@ const SNAPSHOTS: &str = "snapshots";
 const MAGIC: &[u8] = b"raft begins anew 1";
 
 impl<'a> Rebuild<'a> {
-    /// Describes the store in `directory`. `database` is the name of its database, a file or a directory,
-    /// and `others` are the names of the files that belong to it.
+    /// Describes the store in `directory`. `database` is the name of its database, a file or a
+    /// directory, and `others` are the names of the files that belong to it.
     pub fn new(
         directory: &'a Path,
         lock: &'a DirectoryLock,
@@ -93,18 +93,19 @@ impl<'a> Rebuild<'a> {
         }
     }
 
-    /// Begins a rebuild for `reason`, or continues one that was interrupted. From here on, every opening
-    /// [finishes](Self::finish) the rebuild before it does anything else.
+    /// Begins a rebuild for `reason`, or continues one that was interrupted. From here on, every
+    /// opening [finishes](Self::finish) the rebuild before it does anything else.
     ///
-    /// `records` reads the stable records from the corrupt database, without changing it. They tell the
-    /// owner of the stores. If they are corrupt too, or there is no database, the owner is unknown.
+    /// `records` reads the stable records from the corrupt database, without changing it. They tell
+    /// the owner of the stores. If they are corrupt too, or there is no database, the owner is
+    /// unknown.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] if the directory holds a [different store](reject_other_store),
-    /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`] or
-    /// [`StoreError::Unfinished`] if its node runs on other stores, [`StoreError::Format`] for a snapshot
-    /// of a later build, and any other error of `records`, because its cause may be fixed. Nothing has
-    /// changed then.
+    /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`]
+    /// or [`StoreError::Unfinished`] if its node runs on other stores, [`StoreError::Format`] for a
+    /// snapshot of a later build, and any other error of `records`, because its cause may be fixed.
+    /// Nothing has changed then.
     pub fn begin(
         &self,
         reason: &str,
@@ -142,8 +143,8 @@ impl<'a> Rebuild<'a> {
         })
     }
 
-    /// Completes a rebuild, if one is in progress. `create` publishes a new database that holds the given
-    /// stable records and nothing else.
+    /// Completes a rebuild, if one is in progress. `create` publishes a new database that holds the
+    /// given stable records and nothing else.
     ///
     /// # Errors
     /// [`StoreError`]; the next opening continues from the step that failed.
@@ -304,7 +305,8 @@ pub fn former_incarnations(
     })
 }
 
-/// Moves the snapshots that rebuilt stores must not contain into the directory `aside`. Returns whether there were any.
+/// Moves the snapshots that rebuilt stores must not contain into the directory `aside`. Returns
+/// whether there were any.
 ///
 /// # Errors
 /// [`StoreError::Io`], and [`StoreError::Format`] for a snapshot of a later build.

@@ -15,7 +15,8 @@ use super::stable_record::StableRecord;
 use super::support::directory::{create_directory, publish};
 use crate::entry::Entry;
 
-/// The readable parts of a replica that may have lost a vote or an entry. Any of them may be outdated.
+/// The readable parts of a replica that may have lost a vote or an entry. Any of them may be
+/// outdated.
 #[non_exhaustive]
 pub struct Salvage {
     /// The newest bounds of the log that are known.

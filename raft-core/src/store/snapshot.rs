@@ -11,14 +11,15 @@ use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 
 /// Stores finished snapshots. Each is identified by the last entry that it contains.
 ///
-/// **Thread.** Several threads share the store. Every call may block; none is made on the event loop.
+/// **Thread.** Several threads share the store. Every call may block; none is made on the event
+/// loop.
 ///
-/// **Durability.** A snapshot is invisible until [`SnapshotSink::finish`] returns, and durable from then
-/// on. A crash discards an unfinished one, whose remains are removed at the next open. Only a snapshot that
-/// was being [received](SnapshotStore::receive) may be kept.
+/// **Durability.** A snapshot is invisible until [`SnapshotSink::finish`] returns, and durable from
+/// then on. A crash discards an unfinished one, whose remains are removed at the next open. Only a
+/// snapshot that was being [received](SnapshotStore::receive) may be kept.
 ///
-/// **Checks.** Opening a corrupt snapshot returns [`StoreError::Damaged`]; reading one returns that or an
-/// `io::Error` of kind `InvalidData`. A reader never gets a short or altered stream.
+/// **Checks.** Opening a corrupt snapshot returns [`StoreError::Damaged`]; reading one returns that
+/// or an `io::Error` of kind `InvalidData`. A reader never gets a short or altered stream.
 pub trait SnapshotStore: Send + Sync + 'static {
     /// Every finished snapshot whose metadata is intact, the newest (greatest last index) first.
     /// [`SnapshotStore::damaged`] has the others.
@@ -48,12 +49,12 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// Begins to receive a snapshot from another node, or resumes a transfer that was interrupted.
     /// The sink tells how much it has [kept](SnapshotSink::kept).
     ///
-    /// A store may keep the bytes of an unfinished sink after the end of the process and, as far as they
-    /// were synced, after a loss of power. Such a store verifies the bytes before it continues with them,
-    /// and continues only with a snapshot that equals `meta` in every field. It keeps the bytes of at most
-    /// one snapshot. They are replaced when another snapshot is received, and removed when a newer one is
-    /// finished. A second sink for the same snapshot takes over from the first, whose writes fail from then
-    /// on.
+    /// A store may keep the bytes of an unfinished sink after the end of the process and, as far as
+    /// they were synced, after a loss of power. Such a store verifies the bytes before it continues
+    /// with them, and continues only with a snapshot that equals `meta` in every field. It keeps
+    /// the bytes of at most one snapshot. They are replaced when another snapshot is received, and
+    /// removed when a newer one is finished. A second sink for the same snapshot takes over from
+    /// the first, whose writes fail from then on.
     ///
     /// By default nothing is kept, and every attempt starts at the first byte.
     ///
@@ -70,8 +71,8 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError::Damaged`], or [`StoreError::Misuse`] if there is no such snapshot.
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError>;
 
-    /// The number of bytes that can still be written where the node keeps its data. `None` if this is not known, or
-    /// has no limit. A group in which no quorum has room rejects commands
+    /// The number of bytes that can still be written where the node keeps its data. `None` if this
+    /// is not known, or has no limit. A group in which no quorum has room rejects commands
     /// ([`disk_reserve`](crate::config::Config::disk_reserve)).
     ///
     /// # Errors
@@ -80,8 +81,8 @@ pub trait SnapshotStore: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// The size of all files in which the node keeps its data, including the log, in bytes. `None` if this is not
-    /// known.
+    /// The size of all files in which the node keeps its data, including the log, in bytes. `None`
+    /// if this is not known.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails.
@@ -96,9 +97,9 @@ pub trait SnapshotStore: Send + Sync + 'static {
         None
     }
 
-    /// Removes old snapshots. Of those whose last entry is at `through` or before it, the newest `keep`
-    /// stay, and at least one. Later snapshots stay too, because one of them may be about to be restored.
-    /// Corrupt ones stay for inspection. Open readers are not disturbed.
+    /// Removes old snapshots. Of those whose last entry is at `through` or before it, the newest
+    /// `keep` stay, and at least one. Later snapshots stay too, because one of them may be about to
+    /// be restored. Corrupt ones stay for inspection. Open readers are not disturbed.
     ///
     /// # Errors
     /// [`StoreError`] if the storage fails.
@@ -117,10 +118,11 @@ pub trait SnapshotStore: Send + Sync + 'static {
     }
 }
 
-/// Receives the bytes of one snapshot. If it is dropped unfinished, nothing remains except the bytes that
-/// [`SnapshotStore::receive`] keeps.
+/// Receives the bytes of one snapshot. If it is dropped unfinished, nothing remains except the
+/// bytes that [`SnapshotStore::receive`] keeps.
 pub trait SnapshotSink: Write + Send {
-    /// The verified bytes that an earlier attempt has left. The next byte to write is the one after them.
+    /// The verified bytes that an earlier attempt has left. The next byte to write is the one after
+    /// them.
     fn kept(&self) -> ContentDigest {
         ContentDigest::NOTHING
     }

@@ -4,14 +4,14 @@ use super::StoreError;
 
 /// Keeps a few small records, each replaced as a whole.
 ///
-/// **Thread.** The thread that owns the log store owns this store too, and makes every call. Every call may
-/// block, unless [`StableStore::may_block`] says otherwise.
+/// **Thread.** The thread that owns the log store owns this store too, and makes every call. Every
+/// call may block, unless [`StableStore::may_block`] says otherwise.
 ///
-/// **Durability.** When [`StableStore::set`] returns, the new record is durable. A crash during the call
-/// leaves the old record or the new one, never a mixture and never none.
+/// **Durability.** When [`StableStore::set`] returns, the new record is durable. A crash during the
+/// call leaves the old record or the new one, never a mixture and never none.
 ///
-/// **Checks.** To the store a record is opaque bytes; the node adds a version and a checksum. If the medium
-/// reports corruption, return [`StoreError::Damaged`], never `None`.
+/// **Checks.** To the store a record is opaque bytes; the node adds a version and a checksum. If
+/// the medium reports corruption, return [`StoreError::Damaged`], never `None`.
 pub trait StableStore: Send + 'static {
     /// The record under `key`, or `None` if none was ever set.
     ///
@@ -26,11 +26,12 @@ pub trait StableStore: Send + 'static {
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError>;
 
     /// As [`StableStore::set`], but the record need not be durable before the next sync of the
-    /// [`LogStore`](super::LogStore) that was opened together with this store. So a vote and the entries after it cost
-    /// one sync, if both are in one file.
+    /// [`LogStore`](super::LogStore) that was opened together with this store. So a vote and the
+    /// entries after it cost one sync, if both are in one file.
     ///
-    /// [`StableStore::get`] returns the new record at once. After a crash, the effect of a later call on the log is
-    /// there only if the record is there too. The default is [`StableStore::set`].
+    /// [`StableStore::get`] returns the new record at once. After a crash, the effect of a later
+    /// call on the log is there only if the record is there too. The default is
+    /// [`StableStore::set`].
     ///
     /// # Errors
     /// As [`StableStore::set`].
@@ -54,7 +55,8 @@ pub enum StableKey {
     Identity,
     /// The state of a migration to or from other stores.
     MigrationMarker,
-    /// The earlier incarnations of the node whose data was corrupt ([`FormerIncarnations`](super::FormerIncarnations)).
+    /// The earlier incarnations of the node whose data was corrupt
+    /// ([`FormerIncarnations`](super::FormerIncarnations)).
     FormerIncarnations,
     /// The reason why the node stopped to protect its data.
     ProtectiveStop,

@@ -6,8 +6,9 @@
 //!  | version | record | zero   | value (n) | crc32c  |
 //! ```
 //!
-//! `record` is the number of the record's key, so that two swapped records are noticed. The checksum is
-//! little-endian and covers everything before it. The value is encoded by [`crate::codec`].
+//! `record` is the number of the record's key, so that two swapped records are noticed. The
+//! checksum is little-endian and covers everything before it. The value is encoded by
+//! [`crate::codec`].
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,8 +28,9 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// Reads the record from `stable`; `None` if it was never stored.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] for any bytes that are not an intact record; a corrupt record is never reported as
-    /// missing. [`StoreError::Format`] for an intact record of a different version.
+    /// [`StoreError::Damaged`] for any bytes that are not an intact record; a corrupt record is
+    /// never reported as missing. [`StoreError::Format`] for an intact record of a different
+    /// version.
     fn load(stable: &dyn StableStore) -> Result<Option<Self>, StoreError> {
         let stored = stable.get(Self::KEY)?;
         stored.map(|bytes| Self::from_record(&bytes)).transpose()

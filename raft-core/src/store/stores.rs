@@ -32,12 +32,13 @@ impl fmt::Debug for Stores {
 }
 
 impl Stores {
-    /// Whether a node that starts on these stores continues with their state. If so, an initial membership
-    /// or an initial state would be ignored. Stores that hold only an identity have no state: their node
-    /// waits to be added to a group.
+    /// Whether a node that starts on these stores continues with their state. If so, an initial
+    /// membership or an initial state would be ignored. Stores that hold only an identity have no
+    /// state: their node waits to be added to a group.
     ///
     /// # Errors
-    /// [`StoreError`] if the medium fails or the data is corrupt. Corrupt data is never taken for empty stores.
+    /// [`StoreError`] if the medium fails or the data is corrupt. Corrupt data is never taken for
+    /// empty stores.
     pub fn has_state(&self) -> Result<bool, StoreError> {
         let former = FormerIncarnations::load(self.stable.as_ref())?;
         let was_rebuilt = former.is_some_and(|former| !former.stores_were_empty);

@@ -38,16 +38,18 @@ impl fmt::Display for HostIdentity {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Envelope {
-    /// A message of one group, with the promises of [`Transport::send`](super::Transport::send). A host gets it by
-    /// [`Inbox::deliver_envelope`]. A lone node gets it by [`Inbox::deliver`], if group and epoch are its own.
+    /// A message of one group, with the promises of [`Transport::send`](super::Transport::send). A
+    /// host gets it by [`Inbox::deliver_envelope`]. A lone node gets it by [`Inbox::deliver`], if
+    /// group and epoch are its own.
     Message {
         /// The recovery epoch of the sender's replica.
         epoch: RecoveryEpoch,
         /// The message, which names its group.
         message: Message,
     },
-    /// A snapshot of one group, with the promises of [`Transport::send_snapshot`](super::Transport::send_snapshot). A
-    /// host receives it through [`Inbox::of_group`]; if it lacks the group or has a different epoch, the transfer fails.
+    /// A snapshot of one group, with the promises of
+    /// [`Transport::send_snapshot`](super::Transport::send_snapshot). A host receives it through
+    /// [`Inbox::of_group`]; if it lacks the group or has a different epoch, the transfer fails.
     Snapshot {
         /// The sender's replica.
         identity: Identity,
@@ -56,9 +58,10 @@ pub enum Envelope {
         /// The snapshot.
         snapshot: Box<OutboundSnapshot>,
     },
-    /// A message from this host to the other one, which gets it by [`Inbox::host_message`]. It is opaque, has at most
-    /// [`HOST_MESSAGE_BYTES_MAX`] bytes, and may be lost. It never queues behind the messages of groups, because it shows
-    /// that this host is alive. If the other end is a lone node, the transport drops it and calls [`Inbox::lone_node`].
+    /// A message from this host to the other one, which gets it by [`Inbox::host_message`]. It is
+    /// opaque, has at most [`HOST_MESSAGE_BYTES_MAX`] bytes, and may be lost. It never queues
+    /// behind the messages of groups, because it shows that this host is alive. If the other end is
+    /// a lone node, the transport drops it and calls [`Inbox::lone_node`].
     Host(Bytes),
 }
 

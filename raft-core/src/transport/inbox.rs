@@ -20,9 +20,10 @@ use crate::store::SnapshotStore;
 /// The handle through which a transport delivers messages, snapshots and notices to its node.
 /// Clones deliver to the same node.
 ///
-/// The inbox of a host takes [envelopes](Inbox::deliver_envelope), [host messages](Inbox::host_message) and the notices
-/// about other hosts. Snapshots, and everything from a connection with a lone node, go to the
-/// [inbox of their group](Inbox::of_group), which is used like that of a lone node.
+/// The inbox of a host takes [envelopes](Inbox::deliver_envelope), [host
+/// messages](Inbox::host_message) and the notices about other hosts. Snapshots, and everything from
+/// a connection with a lone node, go to the [inbox of their group](Inbox::of_group), which is used
+/// like that of a lone node.
 #[derive(Clone)]
 pub struct Inbox {
     lanes: Arc<Lanes>,
@@ -86,7 +87,8 @@ pub enum Inbound {
     TimedOut(NodeId),
     /// A member has advertised its address.
     AddressStated {
-        /// The member. The transport has verified its identity like that of the sender of a message.
+        /// The member. The transport has verified its identity like that of the sender of a
+        /// message.
         node: NodeId,
         /// The address, in the form of [`Member::address`](crate::membership::Member::address).
         address: String,
@@ -100,7 +102,8 @@ pub enum Inbound {
         /// The address that the second process has stated.
         duplicate: String,
     },
-    /// A node of this group with a later recovery epoch has dialed this node. The transport has rejected it.
+    /// A node of this group with a later recovery epoch has dialed this node. The transport has
+    /// rejected it.
     LaterEpoch(RecoveryEpoch),
     /// A snapshot arrived and is durable.
     SnapshotReceived {
@@ -177,8 +180,8 @@ const CONTROL_MESSAGES_MAX: usize = 16_384;
 const BULK_MESSAGES_MAX: usize = 4_096;
 
 impl Inbox {
-    /// Makes an inbox for up to `bytes_max` bytes of entries, and its receiving end. Snapshots are stored
-    /// in `snapshots`.
+    /// Makes an inbox for up to `bytes_max` bytes of entries, and its receiving end. Snapshots are
+    /// stored in `snapshots`.
     pub fn new(bytes_max: u32, snapshots: Arc<dyn SnapshotStore>) -> (Self, InboxReceiver) {
         let (inbox, receiver) = Self::for_host(bytes_max);
         (inbox.of(Recipient::new(snapshots, None)), receiver)
@@ -205,8 +208,9 @@ impl Inbox {
         (Self { lanes, replica }, receiver)
     }
 
-    /// Adds a running replica to the inbox of a host, and returns its inbox. `serial` distinguishes it from earlier
-    /// replicas of the group, which it replaces. For hosts, and for tests of transports.
+    /// Adds a running replica to the inbox of a host, and returns its inbox. `serial` distinguishes
+    /// it from earlier replicas of the group, which it replaces. For hosts, and for tests of
+    /// transports.
     pub fn add_group(
         &self,
         identity: Identity,
@@ -242,9 +246,9 @@ impl Inbox {
         self.lanes.groups.write().remove(&group);
     }
 
-    /// In a host: the identity and the inbox of the group's replica, if one is running. A replica that is started again
-    /// may have a different identity, and ignores the notices to its former inbox. So do not keep the result longer than
-    /// one handshake, notice or snapshot takes.
+    /// In a host: the identity and the inbox of the group's replica, if one is running. A replica
+    /// that is started again may have a different identity, and ignores the notices to its former
+    /// inbox. So do not keep the result longer than one handshake, notice or snapshot takes.
     pub fn of_group(&self, group: GroupId) -> Option<(Identity, Self)> {
         let groups = self.lanes.groups.read();
         let replica = groups.get(&group)?;
@@ -252,8 +256,8 @@ impl Inbox {
         Some((identity, self.of(Arc::clone(replica))))
     }
 
-    /// Delivers a message, and waits while the inbox is full. Call it from one task for each lane, so that
-    /// waiting entries do not delay heartbeats.
+    /// Delivers a message, and waits while the inbox is full. Call it from one task for each lane,
+    /// so that waiting entries do not delay heartbeats.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -266,8 +270,8 @@ impl Inbox {
         self.try_enter(message, Inbound::Message)
     }
 
-    /// In a host: as [`Inbox::deliver`], for a message from a different host. The host itself deals with a group that it
-    /// lacks, and with a different epoch.
+    /// In a host: as [`Inbox::deliver`], for a message from a different host. The host itself deals
+    /// with a group that it lacks, and with a different epoch.
     ///
     /// # Errors
     /// [`Stopped`] if the host has stopped.
@@ -284,7 +288,8 @@ impl Inbox {
         self.try_enter(message, envelope(epoch))
     }
 
-    /// In a host: delivers the content of an [`Envelope::Host`](super::Envelope::Host), and waits while the inbox is full.
+    /// In a host: delivers the content of an [`Envelope::Host`](super::Envelope::Host), and waits
+    /// while the inbox is full.
     ///
     /// # Errors
     /// [`Stopped`] if the host has stopped.
@@ -303,7 +308,8 @@ impl Inbox {
     /// needs the heartbeats of its group. Call this whenever a handshake or a host message finds
     /// one.
     pub fn lone_node(&self, node: NodeId) {
-        // If the lane is full, this is lost. The next handshake or message of the node tells the same.
+        // If the lane is full, this is lost. The next handshake or message of the node tells the
+        // same.
         let _ = self.lanes.control.try_send(Inbound::LoneNode(node));
     }
 
@@ -355,8 +361,8 @@ impl Inbox {
         self.hint(Inbound::AddressStated { node, address });
     }
 
-    /// Tells the node that a process at `duplicate` claims to be `node`, which still answers at `address`.
-    /// The node logs each call, so do not repeat it for every connection.
+    /// Tells the node that a process at `duplicate` claims to be `node`, which still answers at
+    /// `address`. The node logs each call, so do not repeat it for every connection.
     pub fn duplicate_node(&self, node: NodeId, address: String, duplicate: String) {
         // If the lane is full, this is lost. The transport reports a lasting duplicate again.
         self.hint(Inbound::DuplicateNode {
@@ -366,31 +372,33 @@ impl Inbox {
         });
     }
 
-    /// Tells the node that a node of its cluster and group has dialed it, and was rejected because it has this
-    /// later recovery epoch. A node without data then joins that epoch, which changes its [identity](Inbox::identity).
+    /// Tells the node that a node of its cluster and group has dialed it, and was rejected because
+    /// it has this later recovery epoch. A node without data then joins that epoch, which changes
+    /// its [identity](Inbox::identity).
     pub fn later_epoch(&self, epoch: RecoveryEpoch) {
         // If the lane is full, this is lost. The other node dials again.
         self.hint(Inbound::LaterEpoch(epoch));
     }
 
-    /// The current identity of the lone node whose transport was started as `started`. The two differ only after the node has
-    /// joined a [later recovery epoch](Inbox::later_epoch). Use this one in each handshake, and close connections that were made
-    /// with an earlier one.
+    /// The current identity of the lone node whose transport was started as `started`. The two
+    /// differ only after the node has joined a [later recovery epoch](Inbox::later_epoch). Use this
+    /// one in each handshake, and close connections that were made with an earlier one.
     pub fn identity(&self, started: Identity) -> Identity {
         let joined = RecoveryEpoch::new(self.lanes.joined_epoch.load(Ordering::Relaxed));
         let epoch = joined.max(started.epoch);
         Identity { epoch, ..started }
     }
 
-    /// Changes the lone node's [identity](Inbox::identity). For the node, and for tests of transports.
+    /// Changes the lone node's [identity](Inbox::identity). For the node, and for tests of
+    /// transports.
     #[doc(hidden)]
     pub fn join_epoch(&self, epoch: RecoveryEpoch) {
         let joined = &self.lanes.joined_epoch;
         joined.store(epoch.get(), Ordering::Relaxed);
     }
 
-    /// Tells the node that the receiver of a snapshot has confirmed `confirmed` bytes of it, more than
-    /// before. So the receiver is alive, and the stream is moving.
+    /// Tells the node that the receiver of a snapshot has confirmed `confirmed` bytes of it, more
+    /// than before. So the receiver is alive, and the stream is moving.
     pub fn snapshot_progressed(&self, to: NodeId, term: Term, confirmed: u64) {
         let progressed = Inbound::SnapshotProgressed {
             to,
@@ -401,7 +409,8 @@ impl Inbox {
         self.hint(progressed);
     }
 
-    /// Sets the node's term and commit index, by which snapshots that the node does not need are rejected.
+    /// Sets the node's term and commit index, by which snapshots that the node does not need are
+    /// rejected.
     #[doc(hidden)]
     pub fn set_term_and_commit(&self, term: Term, committed: LogIndex) {
         if let Some(replica) = &self.replica {
@@ -409,7 +418,8 @@ impl Inbox {
         }
     }
 
-    /// Records that no other node can have this one as a member. Only a network in memory can know that.
+    /// Records that no other node can have this one as a member. Only a network in memory can know
+    /// that.
     pub(crate) fn mark_new_to_network(&self) {
         self.lanes.is_new_to_network.store(true, Ordering::Relaxed);
     }
@@ -434,7 +444,8 @@ impl Inbox {
         }
     }
 
-    /// Makes room for up to `bytes_max` bytes of entries, if there is less. Only the node itself may call this.
+    /// Makes room for up to `bytes_max` bytes of entries, if there is less. Only the node itself
+    /// may call this.
     pub(crate) fn make_room_for(&self, bytes_max: u32) {
         let present = self.lanes.bulk_bytes_max.load(Ordering::Relaxed);
         if bytes_max > present {
@@ -449,8 +460,8 @@ impl Inbox {
         }
     }
 
-    /// Tells the node how the sending of a snapshot in `term` ended. Waits for room, so that the outcome is
-    /// never lost.
+    /// Tells the node how the sending of a snapshot in `term` ended. Waits for room, so that the
+    /// outcome is never lost.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.

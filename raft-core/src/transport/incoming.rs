@@ -21,8 +21,9 @@ pub enum SnapshotReceiver {
     Unneeded,
 }
 
-/// Receives one snapshot, then tells the node. If it is dropped unfinished, the next attempt continues with
-/// the bytes that have arrived, provided that the store [can keep them](crate::store::SnapshotStore::receive).
+/// Receives one snapshot, then tells the node. If it is dropped unfinished, the next attempt
+/// continues with the bytes that have arrived, provided that the store [can keep
+/// them](crate::store::SnapshotStore::receive).
 pub struct IncomingSnapshot {
     from: NodeId,
     term: Term,
@@ -42,9 +43,9 @@ impl Inbox {
     /// kept.
     ///
     /// # Errors
-    /// [`StoreError`] if no snapshot can be written; [`StoreError::Misuse`] if the sender's term is over,
-    /// its leader cannot have such a snapshot, its group was bootstrapped separately, or the snapshot does not continue
-    /// this node's history.
+    /// [`StoreError`] if no snapshot can be written; [`StoreError::Misuse`] if the sender's term is
+    /// over, its leader cannot have such a snapshot, its group was bootstrapped separately, or the
+    /// snapshot does not continue this node's history.
     pub fn receive_snapshot(
         &self,
         from: NodeId,
@@ -104,8 +105,8 @@ impl IncomingSnapshot {
     /// [skipped](Self::skip_held) are ignored. May block.
     ///
     /// # Errors
-    /// `InvalidData` for any other offset, or for more bytes than were announced; otherwise the store's
-    /// error.
+    /// `InvalidData` for any other offset, or for more bytes than were announced; otherwise the
+    /// store's error.
     pub fn take(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if offset == 0 && self.kept.size > 0 {
             self.start_over()?;
@@ -178,11 +179,12 @@ impl IncomingSnapshot {
         }
     }
 
-    /// Verifies size and checksum of the whole, makes the snapshot durable, and tells the node. May block.
+    /// Verifies size and checksum of the whole, makes the snapshot durable, and tells the node. May
+    /// block.
     ///
     /// # Errors
-    /// `InvalidData` if the bytes are not those that were announced; all of them are discarded then.
-    /// Otherwise the store's error.
+    /// `InvalidData` if the bytes are not those that were announced; all of them are discarded
+    /// then. Otherwise the store's error.
     pub fn finish(self) -> io::Result<()> {
         let (from, term, inbox) = (self.from, self.term, self.inbox.clone());
         let meta = self.complete()?;

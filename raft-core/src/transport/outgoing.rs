@@ -69,8 +69,8 @@ impl SnapshotParts {
         self.offset
     }
 
-    /// Continues at `offset` if that is ahead, because the receiver has reported that it has the bytes before. Does
-    /// nothing unless the snapshot is a [checkpoint](crate::checkpoint).
+    /// Continues at `offset` if that is ahead, because the receiver has reported that it has the
+    /// bytes before. Does nothing unless the snapshot is a [checkpoint](crate::checkpoint).
     ///
     /// # Errors
     /// I/O errors.
@@ -148,8 +148,8 @@ mod tests {
 
     const DATA: &[u8] = b"the whole state";
 
-    /// Finds out at the end of the data whether the bytes that the receiver has kept are the beginning of
-    /// this snapshot.
+    /// Finds out at the end of the data whether the bytes that the receiver has kept are the
+    /// beginning of this snapshot.
     struct Verified {
         rest: Cursor<Bytes>,
         began_at: u64,

@@ -26,8 +26,8 @@ pub struct AddressProbe {
 }
 
 impl AddressProbe {
-    /// A probe for `member`, which is at its old address, and the receiver of the confirmation. For the node, and for tests
-    /// of transports.
+    /// A probe for `member`, which is at its old address, and the receiver of the confirmation. For
+    /// the node, and for tests of transports.
     #[doc(hidden)]
     pub fn new(
         local: Identity,

@@ -26,24 +26,28 @@ use crate::state_machine::{
     StateMachineError, default_kind,
 };
 
-/// A deterministic machine that keeps its state in a database, and applies typed commands exactly once.
+/// A deterministic machine that keeps its state in a database, and applies typed commands exactly
+/// once.
 ///
-/// Besides its own state it stores the library's [`Records`]: opaque bytes under integer keys, which hold the
-/// applied index and the [sessions](crate::sessions). There is one rule: **the records are written in the same
-/// transaction as the state.** A crash then leaves a state that the node can continue.
+/// Besides its own state it stores the library's [`Records`]: opaque bytes under integer keys,
+/// which hold the applied index and the [sessions](crate::sessions). There is one rule: **the
+/// records are written in the same transaction as the state.** A crash then leaves a state that the
+/// node can continue.
 ///
-/// A commit must be atomic. **A database server must also make it durable before it answers,** as PostgreSQL does unless
-/// `synchronous_commit` is off. A server can crash and return while its node runs on, and the node would not notice the lost
-/// transactions. A database within the node's process needs no fsync: it loses transactions only in a crash of the node, which
-/// applies their commands again at its next start.
+/// A commit must be atomic. **A database server must also make it durable before it answers,** as
+/// PostgreSQL does unless `synchronous_commit` is off. A server can crash and return while its node
+/// runs on, and the node would not notice the lost transactions. A database within the node's
+/// process needs no fsync: it loses transactions only in a crash of the node, which applies their
+/// commands again at its next start.
 ///
 /// A batch has one record for the applied index, and one for each session or named request that it
 /// changes or ends. A session's record holds the responses that its client has not acknowledged.
 /// The library reads all records at each start. From then on it keeps the sessions in memory too,
 /// and adds them to snapshots.
 ///
-/// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
-/// block. [`Durable::open`] prepares the machine for a node. `examples/state-on-disk.md` has a complete service.
+/// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and
+/// every call may block. [`Durable::open`] prepares the machine for a node.
+/// `examples/state-on-disk.md` has a complete service.
 ///
 /// ```
 /// use std::io::Read;
@@ -141,37 +145,41 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// See [`TypedStateMachine::COMMAND_VERSION`](super::TypedStateMachine::COMMAND_VERSION).
     const COMMAND_VERSION: u16 = 0;
 
-    /// Only for `raft-sqlite`, whose database has no rows without records, and ends with its replica.
+    /// Only for `raft-sqlite`, whose database has no rows without records, and ends with its
+    /// replica.
     #[doc(hidden)]
     const BEGINS_EMPTY: bool = false;
 
-    /// Begins a transaction, [runs](Batch::run) the commands in it, writes the records that this returns, and
-    /// commits. A batch may have no commands, and still changes records.
+    /// Begins a transaction, [runs](Batch::run) the commands in it, writes the records that this
+    /// returns, and commits. A batch may have no commands, and still changes records.
     ///
     /// Replicas split the log into different batches. So each command must see the effects of the
     /// earlier ones in its batch, and a command that is rejected must not undo them.
     ///
     /// # Errors
-    /// Any error stops the node, and must leave the transaction uncommitted. Return one if the disk fails. If a
-    /// command is invalid, say so in its response: an error would stop every member, at every start.
+    /// Any error stops the node, and must leave the transaction uncommitted. Return one if the disk
+    /// fails. If a command is invalid, say so in its response: an error would stop every member, at
+    /// every start.
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError>;
 
-    /// Every stored record, in any order. A new database has none. Called by [`Durable::open`], and again until a new database has
-    /// applied its first commands. Read them from the database each time: they show whether a different replica uses it too.
+    /// Every stored record, in any order. A new database has none. Called by [`Durable::open`], and
+    /// again until a new database has applied its first commands. Read them from the database each
+    /// time: they show whether a different replica uses it too.
     ///
     /// # Errors
     /// Any error fails [`Durable::open`], or stops the node.
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError>;
 
-    /// A frozen view of the state, such as a read transaction; see [`StateMachine::snapshot`]. It need not
-    /// contain the records.
+    /// A frozen view of the state, such as a read transaction; see [`StateMachine::snapshot`]. It
+    /// need not contain the records.
     ///
     /// # Errors
     /// Any error stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError>;
 
-    /// As [`DurableStateMachine::snapshot`], when the node only wants to purge its log. Fsync every committed
-    /// transaction here and return [`SnapshotView::placeholder`]. Then no byte of the state is written again.
+    /// As [`DurableStateMachine::snapshot`], when the node only wants to purge its log. Fsync every
+    /// committed transaction here and return [`SnapshotView::placeholder`]. Then no byte of the
+    /// state is written again.
     ///
     /// # Errors
     /// Any error stops the node.
@@ -179,8 +187,8 @@ pub trait DurableStateMachine: Sized + Send + 'static {
         self.snapshot()
     }
 
-    /// A frozen view by which the members compare their states; see [`StateMachine::digest_view`]. It must not contain the
-    /// [`Records`], which differ between members.
+    /// A frozen view by which the members compare their states; see [`StateMachine::digest_view`].
+    /// It must not contain the [`Records`], which differ between members.
     ///
     /// # Errors
     /// Any error is reported in place of the digest.
@@ -222,7 +230,8 @@ pub trait DurableStateMachine: Sized + Send + 'static {
         None
     }
 
-    /// Only for `raft-sqlite`. With a stamper, `COMMAND_VERSION` must include the version of stamps.
+    /// Only for `raft-sqlite`. With a stamper, `COMMAND_VERSION` must include the version of
+    /// stamps.
     #[doc(hidden)]
     fn stamper(&self) -> Option<Arc<dyn Stamper>> {
         None
@@ -232,7 +241,8 @@ pub trait DurableStateMachine: Sized + Send + 'static {
 /// The reason why a [`DurableStateMachine`] cannot continue. `?` converts any error into it.
 pub type DurableError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The commands of one transaction, in log order. Retries of commands that were applied before are not among them.
+/// The commands of one transaction, in log order. Retries of commands that were applied before are
+/// not among them.
 pub struct Batch<'a, M: DurableStateMachine> {
     commands: Vec<(EntryMeta, M::Command)>,
     /// The same commands, still encoded.
@@ -252,12 +262,13 @@ pub struct Durable<M> {
     ownership: Option<Arc<Ownership>>,
     /// The stamps of the next batch.
     stamps: Stamps,
-    /// The owner in the records is checked before each use of the database, until this many more batches of commands are applied.
+    /// The owner in the records is checked before each use of the database, until this many more
+    /// batches of commands are applied.
     checked_batches: u8,
 }
 
-/// Replicas that opened one empty database may all write their first records at the same moment, so one check is not enough. A
-/// replica that opens it later finds its owner at the start.
+/// Replicas that opened one empty database may all write their first records at the same moment, so
+/// one check is not enough. A replica that opens it later finds its owner at the start.
 const CHECKED_BATCHES: u8 = 4;
 
 impl<M: DurableStateMachine> Batch<'_, M> {
@@ -278,7 +289,8 @@ impl<M: DurableStateMachine> Batch<'_, M> {
         Ok((self.finish)(responses)?)
     }
 
-    /// As [`Batch::run`], with an async closure. Each command is complete before the next one begins.
+    /// As [`Batch::run`], with an async closure. Each command is complete before the next one
+    /// begins.
     ///
     /// # Errors
     /// As [`Batch::run`].
@@ -307,11 +319,12 @@ impl<M: DurableStateMachine> Batch<'_, M> {
 
 impl<M: DurableStateMachine> Durable<M> {
     /// Reads the records of `machine`, and returns the state machine for
-    /// [`TypedNode::builder`](super::TypedNode::builder) or [`Node::builder`](crate::node::Node::builder).
-    /// Blocks while it reads.
+    /// [`TypedNode::builder`](super::TypedNode::builder) or
+    /// [`Node::builder`](crate::node::Node::builder). Blocks while it reads.
     ///
     /// # Errors
-    /// [`StateMachineError`] if the records cannot be read, are corrupt, or are not those of one transaction.
+    /// [`StateMachineError`] if the records cannot be read, are corrupt, or are not those of one
+    /// transaction.
     pub fn open(machine: M) -> Result<Sessions<Self>, StateMachineError> {
         let records = machine.records().map_err(StateMachineError::new)?;
         Self::with_records(machine, records)
@@ -352,7 +365,8 @@ impl<M: DurableStateMachine> Durable<M> {
         Position { through, owner }
     }
 
-    /// Fails if a different replica has written to the database, which had no records when it was opened.
+    /// Fails if a different replica has written to the database, which had no records when it was
+    /// opened.
     fn check_owner(&self) -> Result<(), StateMachineError> {
         let Some(ownership) = self.ownership.as_ref().filter(|_| self.checked_batches > 0) else {
             return Ok(());
@@ -361,7 +375,8 @@ impl<M: DurableStateMachine> Durable<M> {
         ownership.check_stored(owner_in(&records)?)
     }
 
-    /// Deletes all records, so that the next start does not take the database for a state of the group.
+    /// Deletes all records, so that the next start does not take the database for a state of the
+    /// group.
     fn disown_state(&mut self) -> Result<(), StateMachineError> {
         self.applied = None;
         let batch = Batch {

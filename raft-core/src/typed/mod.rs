@@ -1,23 +1,26 @@
 //! Commands and responses as Rust types instead of bytes.
 //!
-//! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a [`StateMachine`], and
-//! [`TypedNode`] proposes to it. A machine that keeps its state on disk implements [`DurableStateMachine`]
-//! instead. [`AsyncStateMachine`] and [`AsyncDurableStateMachine`] are their forms with `async fn`.
+//! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a
+//! [`StateMachine`], and [`TypedNode`] proposes to it. A machine that keeps its state on disk
+//! implements [`DurableStateMachine`] instead. [`AsyncStateMachine`] and
+//! [`AsyncDurableStateMachine`] are their forms with `async fn`.
 //!
-//! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
-//! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
-//! or `tag`, except within `raft_service::ByName`. Such a command is rejected before it is proposed. A command may be as large as
+//! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command
+//! or a response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`,
+//! `flatten`, `untagged` or `tag`, except within `raft_service::ByName`. Such a command is rejected
+//! before it is proposed. A command may be as large as
 //! [`entry_bytes_max`](crate::config::Config::entry_bytes_max) allows.
 //!
-//! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
-//! its end, and never change or remove one that was ever proposed. Give new variants a new
-//! [version](TypedStateMachine::COMMAND_VERSION), so that none gets into the log before every member knows
-//! it. A service of `raft-service` checks these rules, and holds a new variant back even without a version.
+//! A command's encoding is stored in the log, and read again after an upgrade: add variants to an
+//! enum at its end, and never change or remove one that was ever proposed. Give new variants a new
+//! [version](TypedStateMachine::COMMAND_VERSION), so that none gets into the log before every
+//! member knows it. A service of `raft-service` checks these rules, and holds a new variant back
+//! even without a version.
 //!
 //! # Exactly once
 //!
-//! In [`Sessions`](crate::sessions::Sessions) the same machine applies each command once, although clients
-//! repeat it until it is answered:
+//! In [`Sessions`](crate::sessions::Sessions) the same machine applies each command once, although
+//! clients repeat it until it is answered:
 //!
 //! ```
 //! use std::io::Read;
@@ -161,8 +164,9 @@ pub trait TypedStateMachine: Send + 'static {
         Ok(None)
     }
 
-    /// See [`StateMachine::last_applied`]. Prefer [`DurableStateMachine`] for a state on disk: this trait does
-    /// not learn the position of a snapshot, so its node may not restart after a backup was restored.
+    /// See [`StateMachine::last_applied`]. Prefer [`DurableStateMachine`] for a state on disk: this
+    /// trait does not learn the position of a snapshot, so its node may not restart after a backup
+    /// was restored.
     fn last_applied(&self) -> Option<LogId> {
         None
     }
@@ -215,13 +219,14 @@ pub struct EntryMeta {
 
 /// Turns a [`TypedStateMachine`] into a [`StateMachine`].
 ///
-/// A committed command that cannot be decoded stops the node, because a replica that skipped it would
-/// diverge. This happens if a later version of the program has added a command without a new
-/// [version](TypedStateMachine::COMMAND_VERSION). Under a service of `raft-service`, the node waits for an
-/// upgrade instead. A log or a snapshot with [sessions](crate::sessions) stops the node, unless the machine
-/// is in [`Sessions`](crate::sessions::Sessions); the error says so.
+/// A committed command that cannot be decoded stops the node, because a replica that skipped it
+/// would diverge. This happens if a later version of the program has added a command without a new
+/// [version](TypedStateMachine::COMMAND_VERSION). Under a service of `raft-service`, the node waits
+/// for an upgrade instead. A log or a snapshot with [sessions](crate::sessions) stops the node,
+/// unless the machine is in [`Sessions`](crate::sessions::Sessions); the error says so.
 ///
-/// A response that cannot be encoded fails only its request, with [`TypedError::UnencodableResponse`].
+/// A response that cannot be encoded fails only its request, with
+/// [`TypedError::UnencodableResponse`].
 #[derive(Clone, Debug)]
 pub struct TypedAdapter<M>(pub M);
 

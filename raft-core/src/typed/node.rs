@@ -19,12 +19,12 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::transport::Transport;
 
-/// A state machine whose commands and responses are values encoded by [`crate::codec`]: a [`TypedAdapter`],
-/// alone or in [`Sessions`].
+/// A state machine whose commands and responses are values encoded by [`crate::codec`]: a
+/// [`TypedAdapter`], alone or in [`Sessions`].
 ///
-/// Implement it for a machine of your own that wraps one of these, for instance to count commands. The
-/// implementation promises that the inner machine gets the commands unchanged, and that its responses are
-/// returned unchanged.
+/// Implement it for a machine of your own that wraps one of these, for instance to count commands.
+/// The implementation promises that the inner machine gets the commands unchanged, and that its
+/// responses are returned unchanged.
 #[diagnostic::on_unimplemented(
     note = "if `{Self}` is a `TypedStateMachine`, wrap it in `TypedAdapter`: its node is a `TypedNode<TypedAdapter<{Self}>>`"
 )]
@@ -63,7 +63,8 @@ pub enum TypedError {
     /// The command failed in its session, or as a named request.
     #[error(transparent)]
     Session(#[from] SessionError),
-    /// The command was applied, and the state machine could not encode its response. A retry gets the same error.
+    /// The command was applied, and the state machine could not encode its response. A retry gets
+    /// the same error.
     #[error(
         "the command was applied, and its response cannot be encoded: the nodes' logs have the cause. If the type needs \
          the names of its fields, as serde's `flatten` does, wrap it in `raft_service::ByName`"
@@ -173,8 +174,8 @@ impl TypedError {
                 | CodecError::MisreadCommand
                 | CodecError::ChangedCommand { .. },
             ) => Outcome::NeverApplied,
-            // There was a response, so the command was applied. But the caller cannot read the response,
-            // and so does not know it.
+            // There was a response, so the command was applied. But the caller cannot read the
+            // response, and so does not know it.
             Self::Codec(_) | Self::UnencodableResponse => Outcome::Unknown,
             Self::Propose(error) => error.outcome(),
             Self::Session(error) => error.outcome(),
@@ -193,7 +194,8 @@ pub(super) fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, 
 /// Decodes the response to a typed command.
 ///
 /// # Errors
-/// [`TypedError::UnencodableResponse`], or [`TypedError::Codec`] if this program cannot read the response.
+/// [`TypedError::UnencodableResponse`], or [`TypedError::Codec`] if this program cannot read the
+/// response.
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TypedError> {
     if bytes == UNENCODABLE {
         return Err(TypedError::UnencodableResponse);

@@ -19,13 +19,15 @@ use crate::state_machine::ownership::Owner;
 /// Changes to the library's records, which a [`DurableStateMachine`](super::DurableStateMachine)
 /// must write in the same transaction as its state. Iterate over it to get them.
 ///
-/// Each item is a key, which is below 2^63, and its new value. `None` deletes the record. No key occurs twice.
+/// Each item is a key, which is below 2^63, and its new value. `None` deletes the record. No key
+/// occurs twice.
 #[derive(Debug)]
 #[must_use = "write the records in the same transaction as the state"]
 pub struct Records(Vec<(u64, Option<Vec<u8>>)>);
 
-/// The keys of the stored sessions. The position holds their number, so that a start notices if a machine has
-/// not written or not deleted one. Otherwise that replica would answer retries differently from the others.
+/// The keys of the stored sessions. The position holds their number, so that a start notices if a
+/// machine has not written or not deleted one. Otherwise that replica would answer retries
+/// differently from the others.
 #[derive(Debug, Default)]
 pub(super) struct StoredKeys(BTreeSet<u64>);
 

@@ -8,11 +8,13 @@ use serde::de::DeserializeOwned;
 use crate::codec;
 use crate::id::LogId;
 
-/// Takes the place of a response that cannot be encoded. Session tables store it, so it must never change, and it names no
-/// cause, which may differ between members. Its first eight bytes are random, so no earlier response equals it.
+/// Takes the place of a response that cannot be encoded. Session tables store it, so it must never
+/// change, and it names no cause, which may differ between members. Its first eight bytes are
+/// random, so no earlier response equals it.
 pub(super) const UNENCODABLE: &[u8] = b"\xf7\x5c\xb1\x0e\x93\xd4\x6a\xe8unencodable response";
 
-/// The command in `entry` is applied, so neither a limit nor an error may stop the replica: every member would stop.
+/// The command in `entry` is applied, so neither a limit nor an error may stop the replica: every
+/// member would stop.
 #[inline]
 pub(super) fn encode_response<T: Serialize + DeserializeOwned>(
     entry: LogId,

@@ -24,12 +24,14 @@ impl<S: TypedCommands> TypedNode<Sessions<S>> {
     /// day.
     ///
     /// `name` is an idempotency key that the client chooses, such as a UUID. For the default
-    /// [lifetime](crate::sessions::NamedLimits::lifetime) of ten minutes, a repetition at any member gets the first response, unless that
-    /// has more than 1 KiB. For different limits, use [`execute_named_with`](crate::sessions::execute_named_with).
+    /// [lifetime](crate::sessions::NamedLimits::lifetime) of ten minutes, a repetition at any
+    /// member gets the first response, unless that has more than 1 KiB. For different limits, use
+    /// [`execute_named_with`](crate::sessions::execute_named_with).
     ///
     /// # Errors
-    /// [`TypedError`]. Its [outcome](TypedError::outcome) says whether this call may have applied the command.
-    /// [`SessionError::NameReused`] if the group remembers a different command under this name.
+    /// [`TypedError`]. Its [outcome](TypedError::outcome) says whether this call may have applied
+    /// the command. [`SessionError::NameReused`] if the group remembers a different command under
+    /// this name.
     #[doc(alias("idempotent", "exactly_once"))]
     pub async fn execute_named(
         &self,
@@ -58,9 +60,9 @@ impl<S: TypedCommands> TypedNode<Sessions<S>> {
 }
 
 impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
-    /// Wraps a session that was opened through a [`Proposer`] of your own, for instance by a client outside
-    /// the group. This cannot check that the group's machine is an `S`: a command that the machine cannot
-    /// read stops every member.
+    /// Wraps a session that was opened through a [`Proposer`] of your own, for instance by a client
+    /// outside the group. This cannot check that the group's machine is an `S`: a command that the
+    /// machine cannot read stops every member.
     pub fn new(client: SessionClient<P>) -> Self {
         Self {
             client,
@@ -72,8 +74,8 @@ impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
     /// [`SessionClient::execute`].
     ///
     /// # Errors
-    /// [`TypedError`]. Its [outcome](TypedError::outcome) says whether the command was applied, as far as
-    /// that is known.
+    /// [`TypedError`]. Its [outcome](TypedError::outcome) says whether the command was applied, as
+    /// far as that is known.
     pub async fn execute(
         &self,
         command: &S::Command,

@@ -53,8 +53,8 @@ pub enum FrameKind {
     SnapshotEnd = 7,
     /// Whether the snapshot is durable at the receiver ([`super::SnapshotOutcome`]).
     SnapshotOutcome = 8,
-    /// The part of the snapshot that the receiver has ([`crate::snapshot::ContentDigest`]). It answers the
-    /// offer, and is repeated from time to time to show progress.
+    /// The part of the snapshot that the receiver has ([`crate::snapshot::ContentDigest`]). It
+    /// answers the offer, and is repeated from time to time to show progress.
     SnapshotKept = 9,
     /// Between hosts: a message with the recovery epoch of its sender ([`Frame::envelope`]).
     Envelope = 10,
@@ -164,11 +164,12 @@ struct Header {
 }
 
 impl Frame {
-    /// Takes the next frame from the front of `buffer`. `None` means that it has not arrived completely;
-    /// `buffer` then has room to read more of it. The frame shares the buffer's memory.
+    /// Takes the next frame from the front of `buffer`. `None` means that it has not arrived
+    /// completely; `buffer` then has room to read more of it. The frame shares the buffer's memory.
     ///
     /// # Errors
-    /// [`FrameError`]. The connection must end then, because the beginning of the next frame is unknown.
+    /// [`FrameError`]. The connection must end then, because the beginning of the next frame is
+    /// unknown.
     pub fn take(buffer: &mut BytesMut, limits: FrameLimits) -> Result<Option<Self>, FrameError> {
         let Some(bytes) = buffer.first_chunk::<FRAME_HEADER_BYTES>() else {
             // Checked first, so that another protocol is recognised by however few bytes it sends.
@@ -331,8 +332,8 @@ impl Header {
     }
 }
 
-/// Fills in the header of a frame. The frame begins at the front of `frame`, with room for the header and
-/// the control part after it.
+/// Fills in the header of a frame. The frame begins at the front of `frame`, with room for the
+/// header and the control part after it.
 pub(super) fn seal(
     frame: &mut [u8],
     kind: FrameKind,

@@ -18,7 +18,8 @@ pub const PROTOCOL_MAX: u16 = 3;
 /// The protocol between two hosts, in which one connection serves all groups.
 pub const PROTOCOL_HOSTS: u16 = 4;
 
-/// The largest frame before the handshake is complete, so that an unauthenticated peer cannot allocate much memory.
+/// The largest frame before the handshake is complete, so that an unauthenticated peer cannot
+/// allocate much memory.
 pub const HANDSHAKE_LIMITS: FrameLimits = FrameLimits {
     control_bytes_max: 1024,
     tail_bytes_max: 0,
@@ -36,9 +37,9 @@ pub enum Lane {
     Snapshot = 2,
 }
 
-/// Introduces a node. The dialer sends its hello first; the acceptor answers with its own hello, or with a
-/// [`Refusal`]. A dialer that does not accept the answer sends a refusal too, so that both ends know why
-/// the connection ended.
+/// Introduces a node. The dialer sends its hello first; the acceptor answers with its own hello, or
+/// with a [`Refusal`]. A dialer that does not accept the answer sends a refusal too, so that both
+/// ends know why the connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The oldest protocol that the sender speaks.
@@ -51,11 +52,11 @@ pub struct Hello {
     pub from: Identity,
     /// The node that the sender expects at the other end.
     pub to: NodeId,
-    /// The address at which the sender is reached, for a receiver that does not know it. Empty if the
-    /// sender does not state it; at most [`Hello::ADDRESS_BYTES_MAX`] bytes.
+    /// The address at which the sender is reached, for a receiver that does not know it. Empty if
+    /// the sender does not state it; at most [`Hello::ADDRESS_BYTES_MAX`] bytes.
     pub address: String,
-    /// Whether the address comes from the sender's settings. Otherwise it is a guess, which a receiver may
-    /// use only to answer.
+    /// Whether the address comes from the sender's settings. Otherwise it is a guess, which a
+    /// receiver may use only to answer.
     pub is_stated: bool,
 }
 
@@ -64,7 +65,8 @@ pub struct Hello {
 pub struct Refusal {
     /// The reason, for counting.
     pub reason: RefusalReason,
-    /// The reason, as human-readable text. One line of at most 256 bytes, without control characters.
+    /// The reason, as human-readable text. One line of at most 256 bytes, without control
+    /// characters.
     pub text: String,
 }
 
@@ -104,9 +106,9 @@ pub enum RefusalReason {
     Other(u16),
 }
 
-/// The part of a hello that is the same in every version. After it come the length of the address as one
-/// byte, the address, and one byte that is 1 if the address is stated, or 2 in a probe. A later build may append
-/// fields.
+/// The part of a hello that is the same in every version. After it come the length of the address
+/// as one byte, the address, and one byte that is 1 if the address is stated, or 2 in a probe. A
+/// later build may append fields.
 #[derive(Serialize, Deserialize)]
 struct HelloControl {
     protocol_min: u16,
@@ -140,8 +142,8 @@ impl Hello {
         }
     }
 
-    /// As [`Hello::new`], for a host: it also offers [`PROTOCOL_HOSTS`]. If the other end is a lone node, the connection
-    /// belongs to the group of `local`.
+    /// As [`Hello::new`], for a host: it also offers [`PROTOCOL_HOSTS`]. If the other end is a lone
+    /// node, the connection belongs to the group of `local`.
     pub fn of_host(local: Identity, to: NodeId, lane: Lane) -> Self {
         Self {
             protocol_max: PROTOCOL_HOSTS,
@@ -184,8 +186,8 @@ impl Hello {
         self.answer_with(Self::new(local, self.from.node, self.lane))
     }
 
-    /// As [`Hello::answer`], for a host. If the connection is to serve all groups, give `local` the dialer's group and
-    /// epoch; otherwise `local` is the host's replica of that group.
+    /// As [`Hello::answer`], for a host. If the connection is to serve all groups, give `local` the
+    /// dialer's group and epoch; otherwise `local` is the host's replica of that group.
     ///
     /// # Errors
     /// The [`Refusal`] to send instead.
@@ -368,9 +370,9 @@ impl OutBuffer {
         self.put_hello_with(hello, u8::from(hello.is_stated));
     }
 
-    /// Appends a probe: a hello that only asks for the acceptor's address. The acceptor answers with a hello that
-    /// has it, and closes the connection. A build without probes reads an ordinary hello whose address is not
-    /// stated, and answers without its address.
+    /// Appends a probe: a hello that only asks for the acceptor's address. The acceptor answers
+    /// with a hello that has it, and closes the connection. A build without probes reads an
+    /// ordinary hello whose address is not stated, and answers without its address.
     pub fn put_probe(&mut self, hello: &Hello) {
         self.put_hello_with(hello, PROBE);
     }

@@ -12,8 +12,9 @@ use crate::message::Message;
 
 const EPOCH_BYTES: usize = 8;
 
-/// A snapshot in one frame. The receiver answers with a [`SnapshotOutcome`](super::SnapshotOutcome), and the connection then
-/// takes the next one, of any group. So a host that catches up needs no connection for each of its groups.
+/// A snapshot in one frame. The receiver answers with a
+/// [`SnapshotOutcome`](super::SnapshotOutcome), and the connection then takes the next one, of any
+/// group. So a host that catches up needs no connection for each of its groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WholeSnapshot {
@@ -65,8 +66,8 @@ impl OutBuffer {
         self.put_value(kind, "whole snapshot", &control, &Tail::Raw(data))
     }
 
-    /// As [`OutBuffer::put_message`], between hosts. The control part begins with the recovery epoch of the sender's
-    /// replica, in 8 bytes.
+    /// As [`OutBuffer::put_message`], between hosts. The control part begins with the recovery
+    /// epoch of the sender's replica, in 8 bytes.
     ///
     /// # Errors
     /// As [`OutBuffer::put_message`].
@@ -91,7 +92,8 @@ impl OutBuffer {
 }
 
 impl Frame {
-    /// As [`Frame::message`], between hosts: the recovery epoch of the sender's replica, and the message.
+    /// As [`Frame::message`], between hosts: the recovery epoch of the sender's replica, and the
+    /// message.
     ///
     /// # Errors
     /// As [`Frame::message`].

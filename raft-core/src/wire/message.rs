@@ -1,5 +1,5 @@
-//! Messages as frames. The wire has types of its own, so that the protocol's types can change without
-//! changing the format.
+//! Messages as frames. The wire has types of its own, so that the protocol's types can change
+//! without changing the format.
 
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use crate::message::{Acknowledged, Body, ForwardId, Message, ReadId, Rejection, 
 
 /// The control part of a message. The group is in the frame's header, the entries in its tail.
 ///
-/// Earlier and later builds read it too: see [`codec::decode_grown`]. So new fields are added only at the
-/// end of a body, and zeros in them must have the meaning of an earlier build without these fields.
+/// Earlier and later builds read it too: see [`codec::decode_grown`]. So new fields are added only
+/// at the end of a body, and zeros in them must have the meaning of an earlier build without these
+/// fields.
 #[derive(Serialize, Deserialize)]
 struct Control {
     from: NodeId,
@@ -149,9 +150,9 @@ impl Frame {
     /// The core checks that the entries follow each other and that the terms are possible.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is not a message, or a corrupt one. [`FrameError::Control`] means that a
-    /// later build has added this kind of message. The frame itself is intact, so ignore it and keep the
-    /// connection.
+    /// [`FrameError`] if the frame is not a message, or a corrupt one. [`FrameError::Control`]
+    /// means that a later build has added this kind of message. The frame itself is intact, so
+    /// ignore it and keep the connection.
     pub fn message(&self) -> Result<Message, FrameError> {
         self.expect_kind(FrameKind::Message)?;
         self.message_in(self.control())
@@ -234,8 +235,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Translates between [`Body`] and [`ControlBody`]. Kinds with the same fields in both are listed once; the
-/// others follow as arms.
+/// Translates between [`Body`] and [`ControlBody`]. Kinds with the same fields in both are listed
+/// once; the others follow as arms.
 macro_rules! translated {
     ($body:expr, $from:ident => $to:ident, $($others:tt)*) => {
         match $body {
@@ -437,7 +438,8 @@ mod tests {
         Frame::decode(&bytes, FrameLimits::of_tail(0)).unwrap()
     }
 
-    /// A message that a later build has added does not end the connection, and later frames are understood.
+    /// A message that a later build has added does not end the connection, and later frames are
+    /// understood.
     #[test]
     fn what_a_later_build_adds_is_passed_over() {
         let control = Control {

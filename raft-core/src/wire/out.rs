@@ -12,8 +12,8 @@ use crate::codec;
 use crate::entry::{Entry, Proposal};
 use crate::id::GroupId;
 
-/// A payload up to this size is copied after its header. A larger one becomes a piece of its own in a
-/// vectored write, which costs about as much as copying this many bytes.
+/// A payload up to this size is copied after its header. A larger one becomes a piece of its own in
+/// a vectored write, which costs about as much as copying this many bytes.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
 /// Encoded frames that wait to be written. Read them as a [`Buf`], best with vectored writes.
@@ -103,7 +103,8 @@ impl OutBuffer {
         Ok(())
     }
 
-    /// Copies `bytes`, or keeps `shared` if there are many. To share them changes a counter that other threads use, too.
+    /// Copies `bytes`, or keeps `shared` if there are many. To share them changes a counter that
+    /// other threads use, too.
     fn put_bytes(&mut self, bytes: &[u8], shared: impl FnOnce() -> Bytes) {
         if bytes.len() <= COPIED_BYTES_MAX {
             self.open.extend_from_slice(bytes);

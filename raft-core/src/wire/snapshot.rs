@@ -11,8 +11,8 @@
 //!                <-------------   SnapshotOutcome
 //! ```
 //!
-//! A receiver that has files of a checkpoint reports more progress than was sent. The sender may then continue there.
-//! Until it does, the receiver ignores the bytes that it has.
+//! A receiver that has files of a checkpoint reports more progress than was sent. The sender may
+//! then continue there. Until it does, the receiver ignores the bytes that it has.
 //!
 //! The outcome may come at any time, also instead of the first answer: the snapshot is not needed,
 //! or rejected. Both ends then close the connection, which carries one snapshot only.

@@ -111,8 +111,8 @@ fn elect(raft: &mut Raft) -> Vec<Message> {
     sent
 }
 
-/// Delivers messages between the two nodes until none is left. Returns how often the follower has rejected
-/// an append.
+/// Delivers messages between the two nodes until none is left. Returns how often the follower has
+/// rejected an append.
 fn converse(leader: &mut Raft, follower: &mut Raft, mut mail: Vec<Message>) -> usize {
     let mut refusals = 0;
     while let Some(message) = mail.pop() {
@@ -127,7 +127,8 @@ fn converse(leader: &mut Raft, follower: &mut Raft, mut mail: Vec<Message>) -> u
     refusals
 }
 
-/// Two logs that differ after some runs. From there on the leader has odd terms and the follower even ones.
+/// Two logs that differ after some runs. From there on the leader has odd terms and the follower
+/// even ones.
 fn logs() -> impl Strategy<Value = (Vec<Run>, Vec<Run>)> {
     let runs = |most| prop::collection::vec(1_usize..1_500, 0..most);
     (runs(3), runs(5), runs(5)).prop_map(|(common, of_leader, of_follower)| {

@@ -1,4 +1,5 @@
-//! The core randomises its election timeouts (rule 65). Simulated elections also succeed with equal ones, so they do not show it.
+//! The core randomises its election timeouts (rule 65). Simulated elections also succeed with equal
+//! ones, so they do not show it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The integration tests of `raft-core`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-core`. They are one program, because each program is compiled and
+//! linked separately.
 
 #![cfg(test)] // Tells Clippy that the helpers are test code too.
 

@@ -71,7 +71,8 @@ fn cut_off(
     migrate(&mut source, &mut target, PLACES, &mut |_| {})
 }
 
-/// Whether a node could start with these stores: they have an identity, and no migration forbids it.
+/// Whether a node could start with these stores: they have an identity, and no migration forbids
+/// it.
 fn is_startable(memory: &MemoryStores) -> bool {
     let stores = memory.open();
     let named = Identity::load(stores.stable.as_ref()).unwrap().is_some();
@@ -158,7 +159,8 @@ fn a_move_that_is_cut_off_anywhere_leaves_one_incarnation_and_can_be_continued()
 
 #[test]
 fn what_the_node_did_between_two_attempts_arrives_too() {
-    // The node continues; it replaces its tail; it takes a snapshot and purges everything that was copied.
+    // The node continues; it replaces its tail; it takes a snapshot and purges everything that was
+    // copied.
     let changes: [fn(&mut Stores); 3] = [
         |stores| append(stores, 9),
         |stores| {
@@ -175,8 +177,8 @@ fn what_the_node_did_between_two_attempts_arrives_too() {
         },
     ];
 
-    // The marker is written; half of the log is copied; everything is copied and the source is not retired
-    // yet.
+    // The marker is written; half of the log is copied; everything is copied and the source is not
+    // retired yet.
     for (change, writes) in changes.into_iter().flat_map(|change| {
         let writes = [1, 9, 12, 13];
         writes.map(|writes| (change, writes))

@@ -183,7 +183,8 @@ fn a_crash_between_any_two_steps_leaves_nobody_who_decides_and_is_repaired_by_a_
         let first = plan(&memory.open(), voters(&[1])).unwrap();
         force_failing(&memory, &first, writes);
         let now = plan(&memory.open(), voters(&[1])).unwrap();
-        // Without the new epoch there is no new membership, and the old one cannot decide anything alone.
+        // Without the new epoch there is no new membership, and the old one cannot decide anything
+        // alone.
         assert_eq!(
             now.found.membership,
             voters(&[1, 2, 3]),
@@ -374,8 +375,8 @@ fn what_an_entry_says_of_the_commit_index_is_not_uncertain() {
     assert_eq!(uncertain, (3, 0));
 }
 
-/// The followers wait for a node that was never started again. They cannot return to their old membership,
-/// because nobody has a vote there in the new epoch.
+/// The followers wait for a node that was never started again. They cannot return to their old
+/// membership, because nobody has a vote there in the new epoch.
 #[test]
 fn followers_whose_recovered_node_is_lost_too_can_be_recovered() {
     let (first, second) = (survivor(1, 5), survivor(2, 5));

@@ -1,5 +1,6 @@
-//! Every encoder against its decoder: a value is either rejected or read back as it was. The sizes gather
-//! around the limits, where the two could disagree. `wire` does the same for every kind of message.
+//! Every encoder against its decoder: a value is either rejected or read back as it was. The sizes
+//! gather around the limits, where the two could disagree. `wire` does the same for every kind of
+//! message.
 
 use std::fmt::Debug;
 use std::io::{Read as _, Write as _};

@@ -279,7 +279,8 @@ proptest! {
 
     #[test]
     fn a_control_part_of_noise_is_an_error_or_a_value(noise in prop::collection::vec(any::<u8>(), 0..120)) {
-        // Another node with a bug may send such frames: the checksums are right, and the content is wrong.
+        // Another node with a bug may send such frames: the checksums are right, and the content is
+        // wrong.
         for kind in 1..=8 {
             let frame = Frame::decode(&sealed(kind, &noise), LIMITS).unwrap();
             let _ = (frame.message().is_ok(), frame.hello().is_ok(), frame.refusal().is_ok());

@@ -29,7 +29,8 @@ use crate::report::{InvalidMessage, Obstacle};
 /// many election timeouts.
 const GROUP_HEARD_FOR: u32 = 4;
 
-/// The term of the initial membership, which is the first entry or a backup. No leader has this term.
+/// The term of the initial membership, which is the first entry or a backup. No leader has this
+/// term.
 const INITIAL_TERM: Term = Term::new(1);
 
 impl NodeState {
@@ -93,10 +94,10 @@ impl NodeState {
         (is_recent && is_new).then_some(member)
     }
 
-    /// Lets the first election timeout after the start pass without campaigning, if this node has only the
-    /// initial membership. Returns whether it did. Meanwhile the members of an existing group can be heard.
-    /// They may need this long to send a message, because their leader may have been this node itself, before
-    /// it lost its disk.
+    /// Lets the first election timeout after the start pass without campaigning, if this node has
+    /// only the initial membership. Returns whether it did. Meanwhile the members of an existing
+    /// group can be heard. They may need this long to send a message, because their leader may have
+    /// been this node itself, before it lost its disk.
     pub(crate) fn listen_first(&mut self) -> bool {
         let listens = !self.has_listened && self.is_founding() && self.founding().is_none();
         self.has_listened = true;
@@ -112,15 +113,17 @@ impl NodeState {
         last.term <= INITIAL_TERM && self.existing_group_member().is_some()
     }
 
-    /// Whether this node has only an initial state, and the leader's entry `theirs` is a different one.
+    /// Whether this node has only an initial state, and the leader's entry `theirs` is a different
+    /// one.
     pub(crate) fn began_differently(&self, theirs: LogId) -> bool {
         let ours = self.log.last().id;
         let are_initial = theirs.term == INITIAL_TERM && ours.term == INITIAL_TERM;
         are_initial && theirs != ours && self.committed == ours.index && self.is_founding()
     }
 
-    /// Reports a message as invalid if its sender's group was bootstrapped separately. Returns whether it must be
-    /// dropped: such groups ignore each other, although their members have the same ids.
+    /// Reports a message as invalid if its sender's group was bootstrapped separately. Returns
+    /// whether it must be dropped: such groups ignore each other, although their members have the
+    /// same ids.
     pub(crate) fn drop_other_bootstrap(
         &mut self,
         from: NodeId,
@@ -168,8 +171,8 @@ impl NodeState {
     /// Whether this node must ask `voter` for its current term (*greet* it) before it can be
     /// elected. That is so if it started on empty stores, and votes count by node ID. Otherwise it
     /// could take late votes for its former incarnation as its own, and lead that term a second
-    /// time. A vote does not say which request it answers. So the greeting is a `ReadIndex` request:
-    /// every node answers that with its term, and with the request's random number.
+    /// time. A vote does not say which request it answers. So the greeting is a `ReadIndex`
+    /// request: every node answers that with its term, and with the request's random number.
     pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
         let is_new = self.repair.is_some() && self.is_founding();
         is_new && voter != self.id && !self.greeted_by.contains(&voter)
@@ -184,13 +187,14 @@ impl NodeState {
 }
 
 impl Raft {
-    /// Whether this node has only its initial membership, and has recently heard a member that has data.
+    /// Whether this node has only its initial membership, and has recently heard a member that has
+    /// data.
     pub(crate) fn has_heard_group(&self) -> bool {
         self.state.existing_group_member().is_some()
     }
 
-    /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply, which its sender drops too. So a
-    /// leader learns why a new member never catches up (rule 381).
+    /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply,
+    /// which its sender drops too. So a leader learns why a new member never catches up (rule 381).
     #[cold]
     pub(crate) fn on_other_bootstrap(&mut self, message: &Message, out: &mut Effects) {
         let state = &mut self.state;
@@ -225,7 +229,8 @@ impl VoteTally {
         voters.iter().all(has_granted).then_some(true)
     }
 
-    /// The reason why this election cannot be won, according to the answers so far. `None` if they show none.
+    /// The reason why this election cannot be won, according to the answers so far. `None` if they
+    /// show none.
     pub(crate) fn obstacle(&self, state: &NodeState) -> Option<Obstacle> {
         let membership = state.membership();
         if state.is_founding() {

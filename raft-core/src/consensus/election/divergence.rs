@@ -116,7 +116,8 @@ impl Raft {
         }
     }
 
-    /// Whether this node leads, and sends a snapshot to `node` because the entries for it are purged.
+    /// Whether this node leads, and sends a snapshot to `node` because the entries for it are
+    /// purged.
     pub(crate) fn sends_snapshot_to(&self, node: NodeId) -> bool {
         let progress = self
             .role
@@ -144,7 +145,8 @@ impl Raft {
         findings.update(&mut self.state.findings);
     }
 
-    /// A snapshot replaces the log, in which later findings may have been. The leader repeats those that still hold.
+    /// A snapshot replaces the log, in which later findings may have been. The leader repeats those
+    /// that still hold.
     pub(crate) fn forget_findings(&mut self) {
         self.state.findings = None;
     }

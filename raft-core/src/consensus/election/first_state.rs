@@ -54,7 +54,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// Appends the entries with which this leader's term begins. It serves no read before the last of them is committed.
+    /// Appends the entries with which this leader's term begins. It serves no read before the last
+    /// of them is committed.
     pub(crate) fn append_first_entries(&mut self, state: &mut NodeState, out: &mut Effects) {
         // A blank entry would hide from the next leader that the state is missing.
         if state.is_founding() || state.missing_first_state().is_none() {

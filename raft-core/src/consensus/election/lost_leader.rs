@@ -24,8 +24,8 @@ impl LostLeader {
 }
 
 impl NodeState {
-    /// An election timeout has passed in which no leader was known. Reports that once, when it has happened
-    /// [`REPORT_AFTER_TIMEOUTS`] times.
+    /// An election timeout has passed in which no leader was known. Reports that once, when it has
+    /// happened [`REPORT_AFTER_TIMEOUTS`] times.
     pub(crate) fn count_leaderless_timeout(&mut self, out: &mut Effects) {
         self.lost_leader.timeouts = self.lost_leader.timeouts.saturating_add(1);
         let belongs_to_group = self.membership().contains(self.id) && self.removed.is_none();
@@ -39,8 +39,9 @@ impl NodeState {
 }
 
 impl Raft {
-    /// Records the reason why this node is about to lose the leader that it knows, which may be the node
-    /// itself. Must be called before the role changes. If no leader is known, the last reason stays.
+    /// Records the reason why this node is about to lose the leader that it knows, which may be the
+    /// node itself. Must be called before the role changes. If no leader is known, the last reason
+    /// stays.
     pub(crate) fn note_leader_lost(&mut self, reason: LeadershipReason) {
         self.doubt_leader();
         if self.leader().is_some() {
@@ -51,7 +52,8 @@ impl Raft {
         }
     }
 
-    /// This follower is about to forget its leader, which may still answer the commands that it was sent.
+    /// This follower is about to forget its leader, which may still answer the commands that it was
+    /// sent.
     pub(super) fn doubt_leader(&mut self) {
         if let Role::Follower(follower) = &self.role
             && let Some(leader) = follower.leader
@@ -69,7 +71,8 @@ impl Raft {
         if message.term <= self.state.term() {
             return;
         }
-        // The successor's reply to a heartbeat can overtake its vote request, which waits for its disk.
+        // The successor's reply to a heartbeat can overtake its vote request, which waits for its
+        // disk.
         let transfer = self.state.transfer.as_ref();
         let is_successor = transfer.is_some_and(|transfer| {
             transfer.to == message.from && transfer.stage == TransferStage::Ordered
@@ -81,8 +84,8 @@ impl Raft {
         });
     }
 
-    /// An election timeout has passed without a message of a leader. Records the loss of a leader that was
-    /// known until now, or counts the timeout.
+    /// An election timeout has passed without a message of a leader. Records the loss of a leader
+    /// that was known until now, or counts the timeout.
     pub(crate) fn note_silent_leader(&mut self, out: &mut Effects) {
         match &self.role {
             Role::Follower(follower) if follower.leader.is_some() => {

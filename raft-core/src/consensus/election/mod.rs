@@ -1,4 +1,5 @@
-//! Elections: when a node campaigns, and how it counts the votes (thesis §3.4, §9.6). `vote` has the voter's side.
+//! Elections: when a node campaigns, and how it counts the votes (thesis §3.4, §9.6). `vote` has
+//! the voter's side.
 //!
 //! Slow disks must not make elections fail again and again, so an election lasts as long as the
 //! disks need to store the votes. A node whose vote is not durable yet neither campaigns nor grants
@@ -28,20 +29,21 @@ use crate::message::{Body, Message};
 use crate::report::{LeadershipReason, Obstacle};
 use crate::time::Timestamp;
 
-/// A node that knows that there is no leader campaigns within a heartbeat interval divided by this number,
-/// and does not wait for an election timeout. The time is random, so that of several such nodes one is first
-/// and wins.
+/// A node that knows that there is no leader campaigns within a heartbeat interval divided by this
+/// number, and does not wait for an election timeout. The time is random, so that of several such
+/// nodes one is first and wins.
 const EARLY_CAMPAIGN_DIVISOR: u32 = 5;
 
 impl Raft {
-    /// No leader was heard for an election timeout. `deadline` is the time at which the timer was due.
+    /// No leader was heard for an election timeout. `deadline` is the time at which the timer was
+    /// due.
     pub(super) fn on_election_timeout(&mut self, deadline: Timestamp, out: &mut Effects) {
         let now = self.state.now;
         self.look_for_obstacle(out);
         self.state.look_for_removal(out);
 
-        // After a long pause of this process, heartbeats of the leader may wait in the inbox. So the node
-        // waits for another election timeout, and reads them first (rule 62).
+        // After a long pause of this process, heartbeats of the leader may wait in the inbox. So
+        // the node waits for another election timeout, and reads them first (rule 62).
         let overslept = now.since(deadline) >= self.state.config.election_timeout;
         if !overslept {
             self.note_silent_leader(out);
@@ -79,8 +81,8 @@ impl Raft {
         match &mut self.role {
             Role::Leader(leader) => leader.on_unreachable(state, peer),
             Role::Follower(follower) if follower.leader == Some(peer) => {
-                // With leases, this node has promised the leader not to vote for others. That promise still
-                // holds.
+                // With leases, this node has promised the leader not to vote for others. That
+                // promise still holds.
                 if !state.config.lease_reads && follower.last_contact.take().is_some() {
                     state.campaign_soon();
                 }
@@ -90,8 +92,8 @@ impl Raft {
         }
     }
 
-    /// Asks every other voter whether it would vote for this node in the next term. `transfer` is true if the
-    /// leader wants to transfer its leadership to this node.
+    /// Asks every other voter whether it would vote for this node in the next term. `transfer` is
+    /// true if the leader wants to transfer its leadership to this node.
     pub(super) fn solicit_pre_votes(&self, transfer: bool, out: &mut Effects) {
         let last = self.state.log.last().id;
         let term = self.state.term().next();
@@ -114,8 +116,8 @@ impl Raft {
         }
     }
 
-    /// The term and this node's vote for itself are durable. If this node is still a candidate in `term`, it
-    /// requests the votes of the others, and counts its own.
+    /// The term and this node's vote for itself are durable. If this node is still a candidate in
+    /// `term`, it requests the votes of the others, and counts its own.
     pub(super) fn solicit_votes(&mut self, term: Term, out: &mut Effects) {
         let Role::Candidate(VoteTally { ordered_by, .. }) = self.role else {
             return;
@@ -125,8 +127,8 @@ impl Raft {
         }
         let last = self.state.log.last().id;
         let transfer = ordered_by.is_some();
-        // The leader that ordered the election is asked even if it is no longer a voter, because its answer
-        // shows that it no longer reads by lease (`VoteTally::awaits_leader`).
+        // The leader that ordered the election is asked even if it is no longer a voter, because
+        // its answer shows that it no longer reads by lease (`VoteTally::awaits_leader`).
         let mut asked = self.voting_peers();
         asked.extend(ordered_by.filter(|leader| !asked.contains(leader)));
         for peer in asked {
@@ -145,8 +147,9 @@ impl Raft {
         }
     }
 
-    /// This node has granted a pre-vote to `rival`, whose log ends with `last`. If both ask at once, both would become
-    /// candidates, and split the votes. So the one with the longer log, the higher priority or the lower id goes first.
+    /// This node has granted a pre-vote to `rival`, whose log ends with `last`. If both ask at
+    /// once, both would become candidates, and split the votes. So the one with the longer log, the
+    /// higher priority or the lower id goes first.
     fn yield_to(&mut self, rival: NodeId, last: LogId) {
         let state = &self.state;
         let rank = |node| (state.membership().priority(node), Reverse(node));
@@ -167,8 +170,8 @@ impl Raft {
                 let again = self.state.now + self.state.config.heartbeat_interval;
                 self.state.timers.bring_forward(Timer::Election, again);
             }
-            // Since the pre-vote began, the node may have lost the ability to lead, for example because of
-            // its disk.
+            // Since the pre-vote began, the node may have lost the ability to lead, for example
+            // because of its disk.
             Some(true) if self.state.may_campaign() => self.become_candidate(None, out),
             Some(_) => {
                 self.look_for_obstacle(out);
@@ -193,22 +196,23 @@ impl Raft {
         }
         tally.count(&self.state, from, granted);
         match tally.outcome(&self.state) {
-            // A majority without this node's own vote is not enough, because that vote may not be durable
-            // (rule 9).
+            // A majority without this node's own vote is not enough, because that vote may not be
+            // durable (rule 9).
             Some(true) if tally.granted.contains_key(&own) => self.become_leader(out),
             Some(false) => self.become_follower(self.state.term(), None, out),
             Some(true) | None => {}
         }
     }
 
-    /// The leader orders this node to campaign at once, in order to transfer its leadership (thesis §3.10).
-    /// The order counts only from the leader of this term, and only for a voter (rule 21).
+    /// The leader orders this node to campaign at once, in order to transfer its leadership
+    /// (thesis §3.10). The order counts only from the leader of this term, and only for a voter
+    /// (rule 21).
     pub(super) fn on_timeout_now(&mut self, from: NodeId, out: &mut Effects) {
         if self.leader() != Some(from) || from == self.state.id {
             return;
         }
-        // If the leader reads by lease, this node may campaign, but leads only after that leader has answered
-        // (`VoteTally::awaits_leader`).
+        // If the leader reads by lease, this node may campaign, but leads only after that leader
+        // has answered (`VoteTally::awaits_leader`).
         if self.state.may_take_over() {
             self.note_leader_lost(LeadershipReason::HandedOver(self.state.id));
             self.become_candidate(Some(from), out);
@@ -234,8 +238,8 @@ impl Raft {
         peers
     }
 
-    /// Reports why no leader is elected, if the answers to this node's last campaign show a reason. Called
-    /// when an election timeout has passed without a leader, or a pre-vote was lost.
+    /// Reports why no leader is elected, if the answers to this node's last campaign show a reason.
+    /// Called when an election timeout has passed without a leader, or a pre-vote was lost.
     pub(super) fn look_for_obstacle(&mut self, out: &mut Effects) {
         let state = &self.state;
         let group = state.existing_group_member();
@@ -253,8 +257,8 @@ impl Raft {
 }
 
 impl NodeState {
-    /// Records the obstacle, and reports it if it differs from the last one. `None` if there is a leader, or
-    /// no reason is known.
+    /// Records the obstacle, and reports it if it differs from the last one. `None` if there is a
+    /// leader, or no reason is known.
     pub(crate) fn report_obstacle(&mut self, obstacle: Option<Obstacle>, out: &mut Effects) {
         if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
             out.push(Effect::Obstructed(obstacle.clone()));
@@ -284,8 +288,8 @@ impl VoteTally {
         }
     }
 
-    /// `Some(true)` if the election is won, `Some(false)` if it can no longer be won, and `None` while that
-    /// is open. Only voters of the membership in force count (rule 15).
+    /// `Some(true)` if the election is won, `Some(false)` if it can no longer be won, and `None`
+    /// while that is open. Only voters of the membership in force count (rule 15).
     pub(super) fn outcome(&self, state: &NodeState) -> Option<bool> {
         let membership = state.membership();
         if state.is_founding() {
@@ -298,9 +302,10 @@ impl VoteTally {
         if may_be_won { None } else { Some(false) }
     }
 
-    /// Whether the leader that ordered this election may still read by lease. The lease does not protect that
-    /// leader here, because voters grant a vote for a transfer in spite of their promises (`lease`). So the
-    /// candidate waits for its answer: a leader that answers in this term no longer leads the earlier one.
+    /// Whether the leader that ordered this election may still read by lease. The lease does not
+    /// protect that leader here, because voters grant a vote for a transfer in spite of their
+    /// promises (`lease`). So the candidate waits for its answer: a leader that answers in this
+    /// term no longer leads the earlier one.
     fn awaits_leader(&self, state: &NodeState) -> bool {
         let has_answered = |leader: &NodeId| {
             self.granted.contains_key(leader)

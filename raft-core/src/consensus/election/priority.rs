@@ -1,11 +1,11 @@
 //! Moves the leadership to the voters with the highest priority, without ever leaving the group
 //! leaderless.
 //!
-//! Priorities never prevent a node from leading (rule 66). A node of lower priority campaigns later, but it
-//! does campaign. So if only one node has the newest log, it leads, whatever its priority. A leader transfers
-//! its leadership when a voter of higher priority has been ready for long enough. If such a voter does not
-//! take over, or falls silent as the leader, no leader transfers to it for a while, each time for twice as
-//! long.
+//! Priorities never prevent a node from leading (rule 66). A node of lower priority campaigns
+//! later, but it does campaign. So if only one node has the newest log, it leads, whatever its
+//! priority. A leader transfers its leadership when a voter of higher priority has been ready for
+//! long enough. If such a voter does not take over, or falls silent as the leader, no leader
+//! transfers to it for a while, each time for twice as long.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,14 +26,16 @@ const DRAINED_TURNS: usize = 2;
 /// The number of election timeouts for which a node that cannot serve clients lets the others go
 /// first.
 const DIVERGED_TURNS: u32 = 10;
-/// The number of election timeouts for which a voter of higher priority must have been ready before the
-/// leadership is transferred to it. This is also the shortest time between two attempts, so that the
-/// leadership does not change back and forth.
+/// The number of election timeouts for which a voter of higher priority must have been ready before
+/// the leadership is transferred to it. This is also the shortest time between two attempts, so
+/// that the leadership does not change back and forth.
 const READY_TIMEOUTS: u32 = 10;
-/// A leader transfers its leadership when its state machine has lacked an entry for this many election
-/// timeouts. Slow commands and the restore of a backup should not change the leader, so it is long.
+/// A leader transfers its leadership when its state machine has lacked an entry for this many
+/// election timeouts. Slow commands and the restore of a backup should not change the leader, so it
+/// is long.
 const STALL_TIMEOUTS: u32 = 30;
-/// The pause after a failure of a node doubles at most this often. It begins with twice [`READY_TIMEOUTS`].
+/// The pause after a failure of a node doubles at most this often. It begins with twice
+/// [`READY_TIMEOUTS`].
 const DOUBLINGS_MAX: u32 = 6;
 
 impl NodeState {
@@ -58,7 +60,8 @@ impl NodeState {
             .map(|node| membership.priority(*node))
             .filter(|priority| *priority > own)
             .collect();
-        // A drained host should not lead either. It campaigns in the end, because no other node may be able to win.
+        // A drained host should not lead either. It campaigns in the end, because no other node may
+        // be able to win.
         let is_drained = (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
         let drained = if is_drained { DRAINED_TURNS } else { 0 };
         let defers = (turns as usize) < (better.len() + drained).min(TURNS_MAX);
@@ -67,8 +70,9 @@ impl NodeState {
         defers
     }
 
-    /// `node` did not take over in time, or fell silent as the leader. For a while it does not count as ready
-    /// to lead, each time for twice as long. The count begins again if the last failure was long ago.
+    /// `node` did not take over in time, or fell silent as the leader. For a while it does not
+    /// count as ready to lead, each time for twice as long. The count begins again if the last
+    /// failure was long ago.
     pub(crate) fn note_failure(&mut self, node: NodeId) {
         let unit = READY_TIMEOUTS * self.config.election_timeout;
         let failures = self.failures.entry(node).or_default();
@@ -80,9 +84,9 @@ impl NodeState {
         failures.until = self.now + pause(failures.count);
     }
 
-    /// This node becomes the leader in place of another one. Records a failure of the other one if it fell
-    /// silent. Returns it if it has transferred its leadership: whether that was a failure shows when it
-    /// replies to a heartbeat ([`Leader::note_may_lead`]).
+    /// This node becomes the leader in place of another one. Records a failure of the other one if
+    /// it fell silent. Returns it if it has transferred its leadership: whether that was a failure
+    /// shows when it replies to a heartbeat ([`Leader::note_may_lead`]).
     pub(crate) fn note_predecessor(&mut self) -> Option<NodeId> {
         let reason = self.lost_leader.reason;
         let lost = self.backoff.lost.filter(|lost| *lost != self.id)?;
@@ -106,8 +110,8 @@ impl NodeState {
 }
 
 impl Raft {
-    /// As [`NodeState::defer_timeout`], for a follower. It no longer knows a leader then, and waits for
-    /// another election timeout.
+    /// As [`NodeState::defer_timeout`], for a follower. It no longer knows a leader then, and waits
+    /// for another election timeout.
     pub(crate) fn defer_to_preferred(&mut self) -> bool {
         let Role::Follower(follower) = &mut self.role else {
             return false;
@@ -122,8 +126,8 @@ impl Raft {
 }
 
 impl Leader {
-    /// `node` has reported whether it could lead. If it has just transferred its leadership to this node and
-    /// cannot lead any more, that counts as its failure.
+    /// `node` has reported whether it could lead. If it has just transferred its leadership to this
+    /// node and cannot lead any more, that counts as its failure.
     pub(crate) fn note_may_lead(&mut self, state: &mut NodeState, node: NodeId, may_lead: bool) {
         let preferred = &mut self.preferred;
         let led = preferred.predecessor.take_if(|led| *led == node).is_some();
@@ -137,8 +141,8 @@ impl Leader {
         }
     }
 
-    /// Transfers the leadership to a voter of higher priority that has been ready for a while. Called with
-    /// every heartbeat.
+    /// Transfers the leadership to a voter of higher priority that has been ready for a while.
+    /// Called with every heartbeat.
     pub(crate) fn transfer_to_preferred(&mut self, state: &mut NodeState, out: &mut Effects) {
         let successor = self.best_preferred(state);
         self.preferred.caught_up_from = self.preferred.caught_up_from.max(state.committed);
@@ -158,11 +162,12 @@ impl Leader {
         }
     }
 
-    /// Transfers the leadership to a voter that can serve clients, if this node cannot: its disk is full, or its
-    /// state machine has diverged, has a backlog or has stopped responding. Called with every heartbeat.
+    /// Transfers the leadership to a voter that can serve clients, if this node cannot: its disk is
+    /// full, or its state machine has diverged, has a backlog or has stopped responding. Called
+    /// with every heartbeat.
     pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
-        // Compares with the entries that the state machine was given. Others only wait for the disk, which
-        // has its own limit (`has_stalled_disk`).
+        // Compares with the entries that the state machine was given. Others only wait for the
+        // disk, which has its own limit (`has_stalled_disk`).
         state.apply.check_lag(state.now, state.apply.handed);
         let timeouts = if state.has_backlog() {
             1
@@ -190,8 +195,9 @@ impl Leader {
         self.best_successor(state, voters.filter(better))
     }
 
-    /// The best successor among these nodes, of those whose acknowledgements count. A node that is ready is
-    /// better than others. Among equals the priority decides, and then the length of the stored log.
+    /// The best successor among these nodes, of those whose acknowledgements count. A node that is
+    /// ready is better than others. Among equals the priority decides, and then the length of the
+    /// stored log.
     pub(crate) fn best_successor(
         &self,
         state: &NodeState,
@@ -209,8 +215,8 @@ impl Leader {
         })
     }
 
-    /// Whether `node` could lead at once: it answers, has caught up, is able to lead, and has not failed
-    /// lately.
+    /// Whether `node` could lead at once: it answers, has caught up, is able to lead, and has not
+    /// failed lately.
     pub(crate) fn is_ready(&self, state: &NodeState, node: NodeId) -> bool {
         self.could_take_over(state, node) && !state.has_failed_lately(node)
     }

@@ -1,7 +1,8 @@
 //! Moves the leadership away from a slow disk.
 //!
-//! Every answer waits for the leader's own disk (rule 46), but not for that of a slow follower. So a leader whose writes
-//! are steadily committed long before it has stored them hands over to one of the followers that were faster.
+//! Every answer waits for the leader's own disk (rule 46), but not for that of a slow follower. So
+//! a leader whose writes are steadily committed long before it has stored them hands over to one of
+//! the followers that were faster.
 //!
 //! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing.
 //! The disk must be slow for twice as long before each further transfer, in case the work of
@@ -47,7 +48,8 @@ impl Leader {
         }
     }
 
-    /// The oldest write is about to be reported as durable. A disk that has become fast needs no allowance.
+    /// The oldest write is about to be reported as durable. A disk that has become fast needs no
+    /// allowance.
     #[inline]
     pub(crate) fn review_stall_allowance(&mut self, state: &NodeState) {
         let allowance = &mut self.stall_allowance.0;
@@ -79,7 +81,8 @@ impl Leader {
             });
     }
 
-    /// Transfers the leadership of a lone node whose disk is slow. A host paces the transfers of its groups itself.
+    /// Transfers the leadership of a lone node whose disk is slow. A host paces the transfers of
+    /// its groups itself.
     pub(crate) fn transfer_to_faster(&mut self, state: &mut NodeState, out: &mut Effects) {
         if state.hosting.is_none()
             && let Some(successor) = self.best_successor(state, self.faster_voters(state))
@@ -88,7 +91,8 @@ impl Leader {
         }
     }
 
-    /// A transfer begins. If the disk is slow, it counts as a handover for that reason, even if it fails.
+    /// A transfer begins. If the disk is slow, it counts as a handover for that reason, even if it
+    /// fails.
     pub(crate) fn note_slow_handover(&mut self, state: &mut NodeState) {
         let Some(streak) = self.lasting_streak(state) else {
             return;
@@ -123,7 +127,8 @@ impl Leader {
 }
 
 impl NodeState {
-    /// The oldest write is about to be reported as durable. After a handover, its time shows whether the disk has recovered.
+    /// The oldest write is about to be reported as durable. After a handover, its time shows
+    /// whether the disk has recovered.
     #[inline]
     pub(crate) fn time_write(&mut self) {
         if let Some(handover) = &mut self.slow_history.0
@@ -137,7 +142,8 @@ impl NodeState {
         }
     }
 
-    /// Whether `leader` would hand over to this node for its priority, although its disk was slow a short while ago.
+    /// Whether `leader` would hand over to this node for its priority, although its disk was slow a
+    /// short while ago.
     pub(crate) fn is_too_slow_to_replace(&self, leader: NodeId) -> bool {
         self.slow_history.0.as_ref().is_some_and(|handover| {
             self.config.slow_disk_handover

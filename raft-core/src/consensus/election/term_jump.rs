@@ -26,8 +26,8 @@ const TERM_JUMP_MAX: u64 = 1 << 32;
 const MISSED_JUMPS_MAX: u64 = 16;
 
 impl Raft {
-    /// Returns whether the term of a message is accepted. If not, this node's term may have been raised
-    /// towards it.
+    /// Returns whether the term of a message is accepted. If not, this node's term may have been
+    /// raised towards it.
     pub(crate) fn accept_term(&mut self, message: &Message, out: &mut Effects) -> bool {
         // A follower that hears a leader ignores a candidate, and so also the candidate's term.
         let is_ignored = match &message.body {
@@ -41,9 +41,9 @@ impl Raft {
         self.accept_backed_term(message.from, message.term, backing, out)
     }
 
-    /// As [`Raft::accept_term`], for the term of a message that names an entry of the term `backing`. An
-    /// entry of about the same term shows that a leader was elected there. If `backing` is `None`, this
-    /// node's term is not raised.
+    /// As [`Raft::accept_term`], for the term of a message that names an entry of the term
+    /// `backing`. An entry of about the same term shows that a leader was elected there. If
+    /// `backing` is `None`, this node's term is not raised.
     pub(crate) fn accept_backed_term(
         &mut self,
         from: NodeId,

@@ -15,7 +15,8 @@
 //!    | -- timeout now -------> | -- vote, transfer ---------> |
 //! ```
 //!
-//! If the target cannot be reached or cannot lead, the old leader continues after an election timeout.
+//! If the target cannot be reached or cannot lead, the old leader continues after an election
+//! timeout.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +30,8 @@ use crate::message::Body;
 use crate::report::{TransferError, TransferTarget};
 use crate::time::Timestamp;
 
-/// Within this number of election timeouts, the target must catch up and find a majority. It then has another
-/// election timeout to become the leader.
+/// Within this number of election timeouts, the target must catch up and find a majority. It then
+/// has another election timeout to become the leader.
 const ASKING_TIMEOUTS: u32 = 1;
 
 impl Leader {
@@ -74,8 +75,8 @@ impl Leader {
         }
     }
 
-    /// Transfers the leadership to the best of `successors` that is a voter now. Returns whether a transfer
-    /// is in progress, be it this one or an earlier one.
+    /// Transfers the leadership to the best of `successors` that is a voter now. Returns whether a
+    /// transfer is in progress, be it this one or an earlier one.
     pub(crate) fn transfer_to_best(
         &mut self,
         state: &mut NodeState,
@@ -161,8 +162,8 @@ impl Leader {
 }
 
 impl Raft {
-    /// The leader wants to transfer its leadership to this node. So this node asks the voters whether they
-    /// would follow it.
+    /// The leader wants to transfer its leadership to this node. So this node asks the voters
+    /// whether they would follow it.
     pub(crate) fn on_prepare_to_lead(&mut self, from: NodeId, out: &mut Effects) {
         let is_draining = (self.state.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
         if self.leader() != Some(from) || !self.state.could_lead() || is_draining {
@@ -177,8 +178,8 @@ impl Raft {
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
-        // The leader repeats its request with every heartbeat, and the count of the answers continues. After
-        // a while it begins again, because old answers may no longer be valid.
+        // The leader repeats its request with every heartbeat, and the count of the answers
+        // continues. After a while it begins again, because old answers may no longer be valid.
         let is_recent = |(since, _): &(Timestamp, Box<VoteTally>)| now.since(*since) < timeout;
         let known = follower.readiness.take().filter(is_recent);
         follower.readiness = Some(known.unwrap_or_else(|| (now, Box::default())));
@@ -201,9 +202,9 @@ impl Raft {
         }
     }
 
-    /// The transfer has taken too long, and is given up. A leader accepts proposals again. If its order to
-    /// campaign is still on its way, the target may begin an election in a later term, which is safe (rule
-    /// 68).
+    /// The transfer has taken too long, and is given up. A leader accepts proposals again. If its
+    /// order to campaign is still on its way, the target may begin an election in a later term,
+    /// which is safe (rule 68).
     pub(crate) fn on_transfer_timeout(&mut self, out: &mut Effects) {
         let Some(transfer) = self.state.transfer.take() else {
             return;
@@ -229,8 +230,8 @@ impl NodeState {
         matches!(stage, TransferStage::HandingOver | TransferStage::Ordered).then_some(to)
     }
 
-    /// A leader is known, so a transfer that this node has begun is over. It has succeeded if `leader` is its
-    /// target.
+    /// A leader is known, so a transfer that this node has begun is over. It has succeeded if
+    /// `leader` is its target.
     pub(crate) fn resolve_transfer(&mut self, leader: NodeId, out: &mut Effects) {
         let Some(transfer) = self.transfer.take() else {
             return;

@@ -8,9 +8,10 @@ use crate::id::{LogId, NodeId};
 use crate::message::{Body, Message};
 
 impl Raft {
-    /// Grants this node's vote under three conditions: it has voted for no other candidate in this term; it
-    /// knows no other leader of this term (rule 13); and the candidate's log, which ends with `last`, is at
-    /// least as up-to-date as its own. The vote is sent when it is durable (thesis §3.8).
+    /// Grants this node's vote under three conditions: it has voted for no other candidate in this
+    /// term; it knows no other leader of this term (rule 13); and the candidate's log, which ends
+    /// with `last`, is at least as up-to-date as its own. The vote is sent when it is durable
+    /// (thesis §3.8).
     pub(crate) fn on_vote(&mut self, from: NodeId, last: LogId, out: &mut Effects) {
         let is_free = match self.state.hard_state.vote {
             Some(candidate) => candidate == from,
@@ -34,10 +35,10 @@ impl Raft {
     /// vote stay. A rejection carries this node's term, because a sender with an earlier term must
     /// learn it (rules 56 and 57).
     ///
-    /// `transfer` is true if the leader wants to transfer its leadership to the sender. In that case it does
-    /// not matter what the sender's log lacks, because the leader first sends the rest. But this node must hear
-    /// the leader: otherwise its own log may lack so much that the sender, with its vote, could commit nothing
-    /// for a long time.
+    /// `transfer` is true if the leader wants to transfer its leadership to the sender. In that
+    /// case it does not matter what the sender's log lacks, because the leader first sends the
+    /// rest. But this node must hear the leader: otherwise its own log may lack so much that the
+    /// sender, with its vote, could commit nothing for a long time.
     pub(crate) fn on_pre_vote(
         &mut self,
         message: &Message,
@@ -73,17 +74,18 @@ impl Raft {
             removed: self.state.removal_of(message.from),
         };
         let mut reply = self.state.message(message.from, answer);
-        // A grant carries the term that was asked about, because it says nothing about this node's term.
+        // A grant carries the term that was asked about, because it says nothing about this node's
+        // term.
         if granted {
             reply.term = message.term;
         }
         out.push(Effect::Send(reply));
     }
 
-    /// Whether this node has heard another leader than `candidate` within an election timeout, or is bound to
-    /// one by a promise. Then it ignores the candidate's request for a vote, and also its term, because the
-    /// candidate is cut off or removed (thesis §4.2.3). If the candidate is the leader itself, that has
-    /// already stepped down.
+    /// Whether this node has heard another leader than `candidate` within an election timeout, or
+    /// is bound to one by a promise. Then it ignores the candidate's request for a vote, and also
+    /// its term, because the candidate is cut off or removed (thesis §4.2.3). If the candidate is
+    /// the leader itself, that has already stepped down.
     pub(crate) fn hears_a_leader_other_than(&self, candidate: NodeId) -> bool {
         if self.state.is_bound_against(candidate) {
             return true;
@@ -103,8 +105,9 @@ impl Raft {
 }
 
 impl NodeState {
-    /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this node's log
-    /// (thesis §3.6.1). It must also contain the entries on which the last leader relied.
+    /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this
+    /// node's log (thesis §3.6.1). It must also contain the entries on which the last leader
+    /// relied.
     pub(super) fn is_up_to_date(&self, last: LogId) -> bool {
         self.covers_relied_on(last) && last.covers(self.log.last().id)
     }

@@ -59,7 +59,8 @@ impl Raft {
             if progress.removed_at.is_some() {
                 continue;
             }
-            // An idle leader has no timer by which it would notice later that the silence has lasted.
+            // An idle leader has no timer by which it would notice later that the silence has
+            // lasted.
             let is_silent = state.is_down(*id)
                 || state.now.since(progress.last_contact) >= Duration::from_millis(SILENT_MILLIS);
             let is_identified = progress.incarnation.is_some();
@@ -94,8 +95,8 @@ impl Raft {
         })
     }
 
-    /// Whether this node leads, or its log reaches both the entry `since` and the commit index of its leader's last
-    /// heartbeat.
+    /// Whether this node leads, or its log reaches both the entry `since` and the commit index of
+    /// its leader's last heartbeat.
     pub(crate) fn has_the_log(&self, since: LogId) -> bool {
         let state = &self.state;
         let last = state.log.last().id;
@@ -129,7 +130,8 @@ impl Raft {
         self.state.has_backlog()
     }
 
-    /// This node if it has a backlog, and on a leader the other members that are not known to have caught up.
+    /// This node if it has a backlog, and on a leader the other members that are not known to have
+    /// caught up.
     #[doc(hidden)]
     pub fn catching_up(&self) -> Vec<NodeId> {
         let mut members = Vec::from_iter(self.has_backlog().then_some(self.state.id));

@@ -2,7 +2,8 @@
 //! more failures it tolerates. Health checks, metrics and the operator's tools must agree on that,
 //! so the rules exist only here.
 //!
-//! `raft-cluster` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
+//! `raft-cluster` applies them to the reports of one group's nodes. A host applies them to each of
+//! its replicas.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use crate::id::NodeId;
 
 /// A member that has not been heard for this many milliseconds counts as failed.
 pub const SILENT_MILLIS: u64 = 3_000;
-/// A member that has lacked an entry for this many milliseconds cannot take the place of one that fails.
+/// A member that has lacked an entry for this many milliseconds cannot take the place of one that
+/// fails.
 pub const BEHIND_MILLIS: u64 = 3_000;
 /// A member that lacks more entries than this cannot take the place of one that fails either. The
 /// alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
@@ -42,19 +44,22 @@ pub enum Fault {
     NoVote,
     /// It lacks this many entries.
     Behind(u64),
-    /// The leader has heard it recently, but its admin API does not answer. It may have ended a moment ago.
+    /// The leader has heard it recently, but its admin API does not answer. It may have ended a
+    /// moment ago.
     ApiSilent,
     /// It has started with an empty disk, and the leader has not heard it since.
     NewDisk,
     /// Its state differs from the one on which a majority agrees.
     Diverged,
-    /// Its state differs from that of a different member. This is only a warning, which [`Evidence::fault`] never returns.
+    /// Its state differs from that of a different member. This is only a warning, which
+    /// [`Evidence::fault`] never returns.
     Disputed,
     /// Its state has failed a check, or is missing. Its log and its vote are intact.
     Corrupt,
     /// Its program cannot understand a committed entry. Its log and its vote are intact.
     Outdated,
-    /// It has the log and its vote, but its state machine still loads a snapshot or applies a backlog of entries.
+    /// It has the log and its vote, but its state machine still loads a snapshot or applies a
+    /// backlog of entries.
     Applying,
 }
 
@@ -93,7 +98,8 @@ pub struct Evidence {
     pub is_identified: bool,
     /// The number of entries that it lacks.
     pub lag: u64,
-    /// It has lacked an entry for [`BEHIND_MILLIS`], or lacks one that was committed before its leader's election.
+    /// It has lacked an entry for [`BEHIND_MILLIS`], or lacks one that was committed before its
+    /// leader's election.
     pub is_behind: bool,
     /// It has to catch up, however small its lag is: for instance by a snapshot.
     pub must_catch_up: bool,
@@ -113,7 +119,8 @@ pub struct Evidence {
     pub is_outdated: bool,
     /// Its state machine is not known to have caught up.
     pub has_backlog: bool,
-    /// Its database lacks its migrations. Only the admin API knows this. It is not a fault, and leaves the tolerance as it is.
+    /// Its database lacks its migrations. Only the admin API knows this. It is not a fault, and
+    /// leaves the tolerance as it is.
     pub is_unmigrated: bool,
 }
 
@@ -174,8 +181,8 @@ impl Evidence {
     }
 }
 
-/// How many more voters work than a quorum needs. During a joint membership, each set needs its own. `None` if the voters
-/// that work do not form a quorum.
+/// How many more voters work than a quorum needs. During a joint membership, each set needs its
+/// own. `None` if the voters that work do not form a quorum.
 pub fn spare_voters<Id: Copy>(
     voter_sets: impl Iterator<Item = impl Iterator<Item = Id>>,
     works: impl Fn(Id) -> bool,
@@ -206,7 +213,8 @@ pub fn commits<Id: Copy>(
 
 /// Whether the leader answers clients, or can hand over to one of the `voters` that does.
 pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
-    // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes no leadership.
+    // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes
+    // no leadership.
     let takes_over = |voter: Evidence| {
         voter.counts() && !voter.withholds_state() && !voter.is_corrupt && !voter.must_catch_up
     };

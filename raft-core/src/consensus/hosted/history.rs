@@ -26,7 +26,8 @@ impl Raft {
         }
     }
 
-    /// Whether the log has exactly this entry, and so the same entries before it. `None` if that part is purged.
+    /// Whether the log has exactly this entry, and so the same entries before it. `None` if that
+    /// part is purged.
     pub(crate) fn holds(&self, link: ChainLink) -> Option<bool> {
         let log = &self.state.log;
         let is_purged = link.id.index < log.base().id.index;
@@ -37,17 +38,20 @@ impl Raft {
         self.state.compaction.snapshot.is_some()
     }
 
-    /// Whether the stores were rebuilt and have no membership yet. The state machine may still have its state.
+    /// Whether the stores were rebuilt and have no membership yet. The state machine may still have
+    /// its state.
     pub(crate) fn has_lost_its_log(&self) -> bool {
         self.state.must_not_bootstrap()
     }
 
-    /// Whether this node is a voter, and its next election is the first one after a bootstrap or a recovery.
+    /// Whether this node is a voter, and its next election is the first one after a bootstrap or a
+    /// recovery.
     pub(crate) fn needs_every_vote(&self) -> bool {
         self.state.is_founding() && self.state.has_vote_in(self.state.membership())
     }
 
-    /// Whether the membership in force is committed and durable, so that neither a leader nor a crash can undo it.
+    /// Whether the membership in force is committed and durable, so that neither a leader nor a
+    /// crash can undo it.
     pub(crate) fn has_final_membership(&self) -> bool {
         let state = &self.state;
         state.memberships.current_at().index <= state.committed.min(state.log.durable())

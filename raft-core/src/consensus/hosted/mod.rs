@@ -1,11 +1,13 @@
 //! Lets an idle group on a [`Host`](crate::host::Host) do without heartbeats and timers of its own.
 //! This file has the inputs and queries that the host uses for that.
 //!
-//! A host watches the other hosts once for all its groups, and tells each core its [`Contact`] with each member. It also
-//! decides when an election timeout takes effect, so that not all groups campaign at once.
+//! A host watches the other hosts once for all its groups, and tells each core its [`Contact`] with
+//! each member. It also decides when an election timeout takes effect, so that not all groups
+//! campaign at once.
 //!
-//! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers, withhold messages, and
-//! make a follower reject votes for longer. Commits, read rounds and leases count only the group's own messages.
+//! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers,
+//! withhold messages, and make a follower reject votes for longer. Commits, read rounds and leases
+//! count only the group's own messages.
 
 pub(crate) mod history;
 mod relay;
@@ -54,7 +56,8 @@ impl Raft {
             Role::Leader(leader) => {
                 leader.delegated.retain(|node| *node != peer);
                 if let Some(progress) = leader.peers.get_mut(&peer) {
-                    // The member may have started again, or lost its disk. Only a real round shows that.
+                    // The member may have started again, or lost its disk. Only a real round shows
+                    // that.
                     progress.informed = None;
                     match contact {
                         Contact::Plain => state.timers.bring_forward(Timer::Heartbeat, state.now),
@@ -108,7 +111,8 @@ impl Raft {
         self.waits_for_leader() && self.election_deadline().is_none()
     }
 
-    /// The last committed entry, if this node knows that `node` is not a member there, or in any later entry.
+    /// The last committed entry, if this node knows that `node` is not a member there, or in any
+    /// later entry.
     pub fn absent_as_of(&self, node: NodeId) -> Option<LogId> {
         self.state.removal_of(node)?;
         self.state.log.id_at(self.state.committed)
@@ -151,7 +155,8 @@ impl Raft {
         }
     }
 
-    /// After a step or an input of the host: runs exactly the timers that are needed, and frees the entries that are not.
+    /// After a step or an input of the host: runs exactly the timers that are needed, and frees the
+    /// entries that are not.
     #[inline]
     pub(super) fn settle_hosted(&mut self) {
         if self.state.hosting.is_some() {
@@ -184,7 +189,8 @@ impl Raft {
             Role::Follower(follower) if follower.is_delegated => state.timers.stop(Timer::Election),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
         }
-        // A received entry keeps a whole buffer of the transport in memory, which it shares with other groups.
+        // A received entry keeps a whole buffer of the transport in memory, which it shares with
+        // other groups.
         state.log.evict_through(unneeded);
     }
 
@@ -208,13 +214,15 @@ impl Raft {
         self.settle_hosted();
     }
 
-    /// The disk has finished an fsync at the time `at`. That shows only that it works, and makes no write durable.
+    /// The disk has finished an fsync at the time `at`. That shows only that it works, and makes no
+    /// write durable.
     #[inline]
     pub(crate) fn note_fsync(&mut self, at: Timestamp) {
         self.state.persisted_at.0 = self.state.persisted_at.0.max(at);
     }
 
-    /// Lets a leader wait this much longer before it steps down without replies, and half of it before it repeats a heartbeat.
+    /// Lets a leader wait this much longer before it steps down without replies, and half of it
+    /// before it repeats a heartbeat.
     pub(crate) fn allow_for_overload(&mut self, allowance: Duration) {
         self.hosting().allowance = allowance;
     }
@@ -279,7 +287,8 @@ impl Raft {
         self.state.log.bytes()
     }
 
-    /// Takes a snapshot with the next timeout, and purges all entries that no running follower lacks.
+    /// Takes a snapshot with the next timeout, and purges all entries that no running follower
+    /// lacks.
     pub(crate) fn compact(&mut self) {
         self.hosting().purge_wanted = self.state.apply.applied;
         (self.state.timers).bring_forward(Timer::Snapshot, self.state.now);
@@ -349,7 +358,8 @@ impl Raft {
         progress.map_or(0, |progress| progress.in_flight().1)
     }
 
-    /// On a leader: the members that do not answer, have lacked an entry for long, or are catching up from the disk or by a snapshot.
+    /// On a leader: the members that do not answer, have lacked an entry for long, or are catching
+    /// up from the disk or by a snapshot.
     pub(crate) fn members_behind(&self) -> impl Iterator<Item = NodeId> {
         let state = &self.state;
         let leader = self.role.as_leader();

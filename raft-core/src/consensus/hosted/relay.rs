@@ -31,8 +31,8 @@ impl Raft {
         Some(self.state.message(peer, body))
     }
 
-    /// Whether this node should get a relayed heartbeat. It need not if the delegation has ended, or if an ordinary
-    /// heartbeat with a later commit has overtaken it.
+    /// Whether this node should get a relayed heartbeat. It need not if the delegation has ended,
+    /// or if an ordinary heartbeat with a later commit has overtaken it.
     pub(crate) fn takes_relayed_heartbeat(&self, from: NodeId, term: Term, commit: LogId) -> bool {
         self.state.term() == term && self.is_delegated(from) && commit >= self.state.relied_on
     }

@@ -26,7 +26,8 @@ impl Leader {
         }
 
         let voters = state.membership().voters();
-        // A voter with a backlog counts, because its replay may end long before the load of its successor.
+        // A voter with a backlog counts, because its replay may end long before the load of its
+        // successor.
         let works = |node: &NodeId| self.working(state, *node).is_some();
         if !voters.difference(goal).any(works) {
             return false;
@@ -41,8 +42,9 @@ impl Leader {
             || (lacks_majority && goal.iter().any(|node| self.catches_up(state, *node)))
     }
 
-    /// Whether a change to these voters takes a vote away while none of them is known to have a state. They would begin again with
-    /// their own databases. A leader that has a state stays until others have one, so only a leader without one has to check this.
+    /// Whether a change to these voters takes a vote away while none of them is known to have a
+    /// state. They would begin again with their own databases. A leader that has a state stays
+    /// until others have one, so only a leader without one has to check this.
     pub(super) fn abandons_state(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
         state.apply.awaits_snapshot()
             && !state.membership().voters().is_subset(goal)
@@ -66,7 +68,8 @@ impl Leader {
         progress.is_some_and(|progress| !state.has_heard(progress) || state.is_down(node))
     }
 
-    /// The facts about the state machine of `node`. `None` if the node is dead, or needs help before it serves again.
+    /// The facts about the state machine of `node`. `None` if the node is dead, or needs help
+    /// before it serves again.
     fn working(&self, state: &NodeState, node: NodeId) -> Option<Evidence> {
         let (is_halted, has_backlog) = if node == state.id {
             (state.apply.is_halted(), state.has_backlog())
@@ -86,7 +89,8 @@ impl Leader {
 }
 
 impl Raft {
-    /// Tells a leader which peers wait for an upgrade or lack their state. They report that outside the protocol.
+    /// Tells a leader which peers wait for an upgrade or lack their state. They report that outside
+    /// the protocol.
     pub(crate) fn set_halted_peers(&mut self, peers: Vec<NodeId>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.halted = peers;

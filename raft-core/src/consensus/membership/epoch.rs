@@ -9,8 +9,8 @@ use crate::consensus::effect::Effects;
 use crate::id::{LogIndex, RecoveryEpoch};
 
 impl Raft {
-    /// Whether `epoch` is later than this node's, and this node has no more than an initial membership. A node that
-    /// follows a leader may be about to get data from it.
+    /// Whether `epoch` is later than this node's, and this node has no more than an initial
+    /// membership. A node that follows a leader may be about to get data from it.
     pub(crate) fn may_join_epoch(&self, epoch: RecoveryEpoch) -> bool {
         let state = &self.state;
         let is_empty =

@@ -1,13 +1,14 @@
 //! Keeps a voter that has lost its disk from counting as if it still had its data (rules 25 and
 //! 26).
 //!
-//! A node whose disk was wiped has forgotten its votes and acknowledgements. It comes back with the same id,
-//! and its messages must not be taken for those of the node that had the data. So a node gets a random number
-//! with each new disk, its incarnation. The membership records the incarnation of each voter. Votes,
-//! acknowledgements, and replies to heartbeats count only if they come from that incarnation.
+//! A node whose disk was wiped has forgotten its votes and acknowledgements. It comes back with the
+//! same id, and its messages must not be taken for those of the node that had the data. So a node
+//! gets a random number with each new disk, its incarnation. The membership records the incarnation
+//! of each voter. Votes, acknowledgements, and replies to heartbeats count only if they come from
+//! that incarnation.
 //!
-//! Before the first election the incarnations of the first members are not known. `bootstrap` describes how
-//! a group begins without them.
+//! Before the first election the incarnations of the first members are not known. `bootstrap`
+//! describes how a group begins without them.
 
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::progress::Progress;
@@ -23,9 +24,9 @@ impl NodeState {
         (self.id, self.incarnation)
     }
 
-    /// Whether the group was recovered from the loss of its quorum, and this log does not have the recovered
-    /// membership yet. The memberships in the log are then those before the loss. They neither give this node
-    /// a vote nor take one away, so only the recovered node can be elected.
+    /// Whether the group was recovered from the loss of its quorum, and this log does not have the
+    /// recovered membership yet. The memberships in the log are then those before the loss. They
+    /// neither give this node a vote nor take one away, so only the recovered node can be elected.
     pub(crate) fn lacks_recovery(&self) -> bool {
         self.log.last().id.term < self.epoch.first_term()
     }
@@ -56,9 +57,9 @@ impl NodeState {
         (recorded != self.incarnation && !self.lacks_recovery()).then_some(recorded)
     }
 
-    /// Reports once if another incarnation has this node's vote and only an operator can change that.
-    /// `has_all` tells whether the whole committed log is on this node. Before, a later membership may still
-    /// give it the vote.
+    /// Reports once if another incarnation has this node's vote and only an operator can change
+    /// that. `has_all` tells whether the whole committed log is on this node. Before, a later
+    /// membership may still give it the vote.
     pub(crate) fn note_other_incarnation(&mut self, has_all: bool, out: &mut Effects) {
         let other = self.other_incarnation_with_vote().filter(|_| has_all);
         // If that incarnation is known to have ended, the leader gives its vote to the current one
@@ -72,12 +73,13 @@ impl NodeState {
 }
 
 impl Leader {
-    /// Records which incarnation of a node has sent a message. Returns whether the message may be used.
-    /// `round` is set if it is a reply to a heartbeat.
+    /// Records which incarnation of a node has sent a message. Returns whether the message may be
+    /// used. `round` is set if it is a reply to a heartbeat.
     ///
-    /// A new incarnation starts with new progress, because the acknowledgements of the former one say nothing
-    /// about its log (rule 26). It is accepted only with a reply to a later round than all replies so far.
-    /// Otherwise a late message of the former incarnation could replace the progress of the new one.
+    /// A new incarnation starts with new progress, because the acknowledgements of the former one
+    /// say nothing about its log (rule 26). It is accepted only with a reply to a later round than
+    /// all replies so far. Otherwise a late message of the former incarnation could replace the
+    /// progress of the new one.
     pub(crate) fn record_incarnation(
         &mut self,
         state: &NodeState,
@@ -103,8 +105,8 @@ impl Leader {
         is_later
     }
 
-    /// The progress of a voter, if its acknowledgements count: the incarnation that was last heard is the
-    /// recorded one. `None` for this node itself.
+    /// The progress of a voter, if its acknowledgements count: the incarnation that was last heard
+    /// is the recorded one. `None` for this node itself.
     pub(crate) fn counted_progress(&self, state: &NodeState, voter: NodeId) -> Option<&Progress> {
         let progress = self.peers.get(&voter)?;
         let recorded = state.membership().incarnation(voter)?;
@@ -119,11 +121,11 @@ impl Leader {
         self.peers.get(&node)?.incarnation
     }
 
-    /// Records the incarnations of voters without a recorded one, if they have answered and have the log. This
-    /// is a change of membership too, so it waits until the last one is committed.
+    /// Records the incarnations of voters without a recorded one, if they have answered and have
+    /// the log. This is a change of membership too, so it waits until the last one is committed.
     pub(crate) fn record_voters(&mut self, state: &mut NodeState, out: &mut Effects) {
-        // During a transfer of leadership the log does not grow, because the successor must have all of it.
-        // If the transfer fails, this is done later.
+        // During a transfer of leadership the log does not grow, because the successor must have
+        // all of it. If the transfer fails, this is done later.
         if state.transfer.is_some() || !self.may_step(state) {
             return;
         }

@@ -1,11 +1,12 @@
-//! Handles a disk that has lost acknowledged entries without visible corruption. This happens if an old copy
-//! of the disk is put back, or if the disk reports an fsync that it has not done.
+//! Handles a disk that has lost acknowledged entries without visible corruption. This happens if an
+//! old copy of the disk is put back, or if the disk reports an fsync that it has not done.
 //!
-//! With every heartbeat a leader tells each follower what the follower has acknowledged in this term. If the
-//! follower's log ends earlier, or differs from the leader's in that part, it has lost entries. It reports
-//! this, and the leader forgets the acknowledgements and sends the entries again. Meanwhile elections must not
-//! lose committed entries. So a node neither votes for a log nor campaigns with one that lacks entries on which
-//! its last leader relied ([`covers_relied_on`](NodeState::covers_relied_on)).
+//! With every heartbeat a leader tells each follower what the follower has acknowledged in this
+//! term. If the follower's log ends earlier, or differs from the leader's in that part, it has lost
+//! entries. It reports this, and the leader forgets the acknowledgements and sends the entries
+//! again. Meanwhile elections must not lose committed entries. So a node neither votes for a log
+//! nor campaigns with one that lacks entries on which its last leader relied
+//! ([`covers_relied_on`](NodeState::covers_relied_on)).
 
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::NodeState;
@@ -13,8 +14,8 @@ use crate::consensus::state::role::{Follower, Leader};
 use crate::id::{LogId, LogIndex, NodeId};
 
 impl Follower {
-    /// Compares the log with the acknowledged entries, when `leader` has named the entry `commit` in a
-    /// heartbeat. If entries are lost, returns the index through which the log can be trusted.
+    /// Compares the log with the acknowledged entries, when `leader` has named the entry `commit`
+    /// in a heartbeat. If entries are lost, returns the index through which the log can be trusted.
     pub(crate) fn note_loss(
         &mut self,
         state: &mut NodeState,
@@ -23,7 +24,8 @@ impl Follower {
         out: &mut Effects,
     ) -> Option<LogIndex> {
         let (acknowledged, term) = (self.acknowledged, state.term());
-        // A leader that has committed in its own term knows all commits, so it corrects a false heartbeat.
+        // A leader that has committed in its own term knows all commits, so it corrects a false
+        // heartbeat.
         if commit.term == term || commit.covers(state.relied_on) {
             state.relied_on = commit;
         }
@@ -45,8 +47,9 @@ impl Follower {
             out.push(Effect::LossFound { acknowledged, last });
         }
 
-        // The disk may also have lost this node's vote, and the node must not vote again in this term. So it
-        // records a vote for the leader. That is harmless, because the leader is elected already.
+        // The disk may also have lost this node's vote, and the node must not vote again in this
+        // term. So it records a vote for the leader. That is harmless, because the leader is
+        // elected already.
         if state.hard_state.vote.is_none() {
             state.set_hard_state(term, Some(leader));
         }
@@ -64,8 +67,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// `node` lacks entries after `last` that it had acknowledged. Its acknowledgements no longer count, and
-    /// it is sent the missing entries.
+    /// `node` lacks entries after `last` that it had acknowledged. Its acknowledgements no longer
+    /// count, and it is sent the missing entries.
     pub(crate) fn on_loss(
         &mut self,
         state: &mut NodeState,

@@ -1,14 +1,14 @@
 //! Changes of membership (thesis §4).
 //!
 //! A change takes one or more steps, and each is a membership in the log. While steps are left, the
-//! membership contains the goal of the change. So every leader knows the goal, and a later leader continues
-//! where the last one stopped. New voters first catch up as learners. A change of several voters passes
-//! through a joint membership (thesis §4.3).
+//! membership contains the goal of the change. So every leader knows the goal, and a later leader
+//! continues where the last one stopped. New voters first catch up as learners. A change of several
+//! voters passes through a joint membership (thesis §4.3).
 //!
-//! A leader takes a step only when the membership in force is committed, and also an entry of its own term
-//! ([`may_step`](Leader::may_step)). Otherwise two leaders could each complete a change that the other does
-//! not know of (the 2015 correction to thesis §4.1). And it takes no step that the running voters could not
-//! commit ([`check_quorum`](Leader::check_quorum)).
+//! A leader takes a step only when the membership in force is committed, and also an entry of its
+//! own term ([`may_step`](Leader::may_step)). Otherwise two leaders could each complete a change
+//! that the other does not know of (the 2015 correction to thesis §4.1). And it takes no step that
+//! the running voters could not commit ([`check_quorum`](Leader::check_quorum)).
 
 mod departure;
 mod destruction;
@@ -30,12 +30,13 @@ use crate::id::{LogId, LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::report::ChangeRefusal;
 
-/// The number of election timeouts for which a leader still sends entries to a removed member, so that the
-/// member learns of its removal.
+/// The number of election timeouts for which a leader still sends entries to a removed member, so
+/// that the member learns of its removal.
 const REMOVED_PEER_GRACE: u32 = 2;
 /// A leader aborts a change that has made no progress for this many election timeouts.
 const CHANGE_DEADLINE: u32 = 1_000;
-/// After this many rounds of catching up, a further one no longer counts as progress (thesis §4.2.1).
+/// After this many rounds of catching up, a further one no longer counts as progress
+/// (thesis §4.2.1).
 const CATCH_UP_ROUNDS_MAX: u32 = 10;
 
 impl Leader {
@@ -90,9 +91,10 @@ impl Leader {
             self.accepts_loss = change.accepts_loss;
         }
 
-        // In three cases the first step only announces the goal, and `drive_change` takes the next step later:
-        // if the leader removes itself, because it first transfers its leadership; if the leader is so
-        // new that voters may not have answered yet; and if a voter must stay until others have caught up.
+        // In three cases the first step only announces the goal, and `drive_change` takes the next
+        // step later: if the leader removes itself, because it first transfers its leadership; if
+        // the leader is so new that voters may not have answered yet; and if a voter must stay
+        // until others have caught up.
         let is_held = self.holds_departure(state, step.voters());
         let leaves = step.goal().is_none() && !step.is_voter(state.id);
         let is_new = state.now.since(self.elected_at) < state.config.election_timeout;
@@ -110,7 +112,8 @@ impl Leader {
         self.is_step_committed(state) && state.jump.is_none()
     }
 
-    /// Whether the membership in force is committed, and also an entry of this leader's term (rules 83 and 84).
+    /// Whether the membership in force is committed, and also an entry of this leader's term (rules
+    /// 83 and 84).
     fn is_step_committed(&self, state: &NodeState) -> bool {
         let at = state.memberships.current_at().index;
         at <= state.committed && self.first <= state.committed
@@ -159,8 +162,8 @@ impl Leader {
             return;
         }
 
-        // A leader that removes itself first transfers its leadership, so that the group does not wait for an
-        // election.
+        // A leader that removes itself first transfers its leadership, so that the group does not
+        // wait for an election.
         let leaves = !goal.voters.contains(&state.id);
         let hands_over = state.transfer.is_some();
         if leaves && !self.has_tried_transfer && self.transfer_to_best(state, &goal.voters, out) {
@@ -192,8 +195,9 @@ impl Leader {
         }
     }
 
-    /// The guard of every step: the voters of `step` that are running, each in its recorded incarnation, must
-    /// form a quorum. Otherwise the group could commit nothing any more, including its next change.
+    /// The guard of every step: the voters of `step` that are running, each in its recorded
+    /// incarnation, must form a quorum. Otherwise the group could commit nothing any more,
+    /// including its next change.
     fn check_quorum(&self, state: &NodeState, step: &Membership) -> Result<(), ChangeRefusal> {
         // If the step revokes the vote of a lost disk, other disks may have been lost together with
         // it. So count only the voters that have answered a round since that disk was last heard.
@@ -269,8 +273,8 @@ impl Leader {
         Ok(at)
     }
 
-    /// Updates the peers after a change from the membership `before`. New members are probed from the end of
-    /// the log. Removed members stay for a while, so that they learn of their removal.
+    /// Updates the peers after a change from the membership `before`. New members are probed from
+    /// the end of the log. Removed members stay for a while, so that they learn of their removal.
     fn track_members(&mut self, state: &NodeState, before: &Membership) {
         let next = state.log.last().id.index.next();
         for peer in state.peers() {
@@ -313,8 +317,8 @@ impl Leader {
         others.all(|node| known(node).unwrap_or(0) >= state.log.command_version())
     }
 
-    /// Whether every node of `joining` has the log: it has completed a round within an election timeout
-    /// ([`CatchUp`]).
+    /// Whether every node of `joining` has the log: it has completed a round within an election
+    /// timeout ([`CatchUp`]).
     pub(super) fn have_the_log(&mut self, state: &NodeState, joining: &[NodeId]) -> bool {
         let mut all = true;
         // This node itself may be among them, if it leads without a vote and is to get one.

@@ -5,8 +5,9 @@
 //! once, and campaigns only rarely. One member's reply is enough, because a mistake does no harm:
 //! the node still answers every message, and counts as a member again when it hears a leader.
 //!
-//! A node that restarts may have its removal in its log, and not know that it is committed. It is told in the same way. A
-//! learner never campaigns, so it asks by a pre-vote that no member can grant.
+//! A node that restarts may have its removal in its log, and not know that it is committed. It is
+//! told in the same way. A learner never campaigns, so it asks by a pre-vote that no member can
+//! grant.
 
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects};
@@ -16,12 +17,13 @@ use crate::message::{Body, Message};
 
 /// A removed node campaigns once in this number of election timeouts.
 const REMOVED_TIMEOUTS: u32 = 100;
-/// The same on a host. With each timeout the host asks for the proof that it may delete the replica, and a member that
-/// has not yet learnt of the commit leaves that question unanswered.
+/// The same on a host. With each timeout the host asks for the proof that it may delete the
+/// replica, and a member that has not yet learnt of the commit leaves that question unanswered.
 const HOSTED_REMOVED_TIMEOUTS: u32 = 10;
 
 impl NodeState {
-    /// The least number of election timeouts between two campaigns of this node, once it knows of its removal.
+    /// The least number of election timeouts between two campaigns of this node, once it knows of
+    /// its removal.
     pub(crate) fn timeouts_after_removal(&self) -> u32 {
         if self.hosting.is_some() {
             HOSTED_REMOVED_TIMEOUTS
@@ -30,8 +32,8 @@ impl NodeState {
         }
     }
 
-    /// The entry of the last committed membership, if neither that membership nor a later one contains
-    /// `node`.
+    /// The entry of the last committed membership, if neither that membership nor a later one
+    /// contains `node`.
     pub(crate) fn removal_of(&self, node: NodeId) -> Option<LogId> {
         let is_known = !self.membership().is_founding() && !self.lacks_recovery();
         let at = self.memberships.committed_at(self.committed)?;
@@ -48,8 +50,8 @@ impl NodeState {
         }
     }
 
-    /// Checks whether this node's own log has its removal. Otherwise a learner asks the voters. Called when no leader was heard
-    /// for an election timeout.
+    /// Checks whether this node's own log has its removal. Otherwise a learner asks the voters.
+    /// Called when no leader was heard for an election timeout.
     pub(crate) fn look_for_removal(&mut self, out: &mut Effects) {
         if let Some(at) = self.removal_of(self.id) {
             return self.note_removal(at, out);
@@ -72,7 +74,8 @@ impl NodeState {
         }
     }
 
-    /// Whether this node is a member of a bootstrapped group by some membership that may be in force, and a voter by none.
+    /// Whether this node is a member of a bootstrapped group by some membership that may be in
+    /// force, and a voter by none.
     fn is_learner(&self) -> bool {
         let in_force = || self.memberships.since(self.committed);
         !self.membership().is_founding()

@@ -1,20 +1,21 @@
 //! Gives a node whose stores were rebuilt its vote back, without an operator.
 //!
-//! A node that has lost its data has a new incarnation, and the vote still belongs to the former one
-//! (`incarnations`). The repair goes like this:
+//! A node that has lost its data has a new incarnation, and the vote still belongs to the former
+//! one (`incarnations`). The repair goes like this:
 //!
-//! 1. The rebuilt stores record the former incarnation, or that they were empty ([`FormerIncarnations`]).
+//! 1. The rebuilt stores record the former incarnation, or that they were empty
+//!    ([`FormerIncarnations`]).
 //! 2. The node abstains from elections, and gets the log from the leader. With its replies to
 //!    heartbeats it reports that the former incarnation has ended (`supersedes`).
 //! 3. The leader changes the membership: the former incarnation loses its vote.
 //! 4. When the new incarnation has caught up, the leader records it, and so gives it the vote.
 //!
-//! If the old disk comes back later, its stores have no record of a repair. The node then learns from the log
-//! that another incarnation has its vote, and abstains.
+//! If the old disk comes back later, its stores have no record of a repair. The node then learns
+//! from the log that another incarnation has its vote, and abstains.
 //!
 //! A node reports only an incarnation that its own stores knew, and the leader acts only while that
-//! incarnation is in the membership. So a late report has no effect. Even a wrong report would be safe,
-//! because a voter would lose its vote by an ordinary change of membership.
+//! incarnation is in the membership. So a late report has no effect. Even a wrong report would be
+//! safe, because a voter would lose its vote by an ordinary change of membership.
 
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::role::Leader;
@@ -33,8 +34,8 @@ impl Repair {
         })
     }
 
-    /// The former incarnations, while this node has to get lost data. `None` if the repair is suspended, or
-    /// if the stores were empty, because a new node has lost nothing.
+    /// The former incarnations, while this node has to get lost data. `None` if the repair is
+    /// suspended, or if the stores were empty, because a new node has lost nothing.
     pub(crate) fn in_progress(&self) -> Option<&FormerIncarnations> {
         (!self.is_suspended && !self.former.stores_were_empty).then_some(&self.former)
     }
@@ -45,8 +46,8 @@ impl NodeState {
     /// rely. This is so if another incarnation has its vote, or if its vote could count in a
     /// bootstrap.
     ///
-    /// Otherwise it votes when it is asked, even if its log does not give it a vote. A later membership,
-    /// which the candidate has, may do so (rule 17).
+    /// Otherwise it votes when it is asked, even if its log does not give it a vote. A later
+    /// membership, which the candidate has, may do so (rule 17).
     pub(crate) fn must_abstain(&self) -> bool {
         self.must_not_bootstrap() || self.other_incarnation_with_vote().is_some()
     }
@@ -77,9 +78,9 @@ impl NodeState {
             .filter(|other| former.include(*other))
     }
 
-    /// Reports the beginning of the repair once. Called when a leader is heard, because the data can be
-    /// fetched then. A node with empty stores has something to repair only if another incarnation has its
-    /// vote.
+    /// Reports the beginning of the repair once. Called when a leader is heard, because the data
+    /// can be fetched then. A node with empty stores has something to repair only if another
+    /// incarnation has its vote.
     pub(crate) fn announce_repair(&mut self, out: &mut Effects) {
         let is_superseded = self.ended_incarnation_with_vote().is_some();
         let is_wanted = |repair: &&mut Repair| {
@@ -94,10 +95,10 @@ impl NodeState {
 
     /// Ends or suspends the repair if that is possible now.
     ///
-    /// The repair of a voter ends when the membership that records its incarnation is committed, and durable
-    /// on this node. Then neither a truncation nor a crash brings an older membership back. The repair of
-    /// another member is suspended when the node has all data. It continues if the node learns that a former
-    /// incarnation has its vote.
+    /// The repair of a voter ends when the membership that records its incarnation is committed,
+    /// and durable on this node. Then neither a truncation nor a crash brings an older membership
+    /// back. The repair of another member is suspended when the node has all data. It continues if
+    /// the node learns that a former incarnation has its vote.
     pub(crate) fn note_repair(&mut self, out: &mut Effects) {
         if self.repair.is_none() {
             return; // Every step comes here.
@@ -145,9 +146,10 @@ impl Leader {
     /// `node` reports that its incarnation `over` has ended. If that incarnation has the vote, it
     /// loses the vote. The current one gets it when it has caught up (`Leader::record_voters`).
     ///
-    /// This is possible in the middle of another change of membership, which may be waiting for this very
-    /// vote. The report is ignored during a transfer of leadership, while the last membership is not committed,
-    /// and while the other voters do not form a quorum. The next reply to a heartbeat repeats it.
+    /// This is possible in the middle of another change of membership, which may be waiting for
+    /// this very vote. The report is ignored during a transfer of leadership, while the last
+    /// membership is not committed, and while the other voters do not form a quorum. The next reply
+    /// to a heartbeat repeats it.
     pub(crate) fn on_incarnation_ended(
         &mut self,
         state: &mut NodeState,

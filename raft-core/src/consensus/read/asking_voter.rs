@@ -1,14 +1,16 @@
-//! Confirms a follower's read without a round of heartbeats, where that follower and the leader are a quorum.
+//! Confirms a follower's read without a round of heartbeats, where that follower and the leader are
+//! a quorum.
 //!
-//! A reply to a heartbeat shows that its sender was still in the leader's term after the read began. The request for a read
-//! index shows the same of the member that asks, for the reads in that request. `docs/internals/divergences.md` has the proof.
+//! A reply to a heartbeat shows that its sender was still in the leader's term after the read
+//! began. The request for a read index shows the same of the member that asks, for the reads in
+//! that request. `docs/internals/divergences.md` has the proof.
 
 use crate::consensus::state::{NodeState, Replica, quorum};
 use crate::id::NodeId;
 
 impl NodeState {
-    /// Whether this node and `reader` are a quorum of the membership in force. Only the recorded incarnation counts, because a
-    /// different one does not know the votes of that one.
+    /// Whether this node and `reader` are a quorum of the membership in force. Only the recorded
+    /// incarnation counts, because a different one does not know the votes of that one.
     pub(super) fn is_quorum_with(&self, (reader, incarnation): Replica) -> bool {
         let membership = self.membership();
         let is_recorded = membership.admits(reader, incarnation);

@@ -19,12 +19,12 @@ impl Leader {
         now.max(state.log.last_time())
     }
 
-    /// Ensures that the last entry has at most the age `within`, for reads that return its time. If it is
-    /// older, appends a blank entry.
+    /// Ensures that the last entry has at most the age `within`, for reads that return its time. If
+    /// it is older, appends a blank entry.
     ///
-    /// Returns the index of the entry whose time the reads return; zero if `within` is `None`, because the
-    /// reads need no time. Returns `None` during a transfer of leadership, because the log must not grow
-    /// then.
+    /// Returns the index of the entry whose time the reads return; zero if `within` is `None`,
+    /// because the reads need no time. Returns `None` during a transfer of leadership, because the
+    /// log must not grow then.
     pub(crate) fn ensure_recent_time(
         &mut self,
         state: &mut NodeState,
@@ -48,8 +48,9 @@ impl Leader {
         Some(state.log.last().id.index)
     }
 
-    /// Moves the group's time forward to `to`, the time of a backup that is being restored. Otherwise the
-    /// time of the entries, which never goes back, would stand still until this leader's count reaches `to`.
+    /// Moves the group's time forward to `to`, the time of a backup that is being restored.
+    /// Otherwise the time of the entries, which never goes back, would stand still until this
+    /// leader's count reaches `to`.
     pub(crate) fn advance_time_to(&mut self, state: &NodeState, to: ClusterTime) {
         let own = self.time_at_election.plus(state.now.since(self.elected_at));
         let behind = to.as_micros().saturating_sub(own.as_micros());

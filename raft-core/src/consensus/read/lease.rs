@@ -1,14 +1,15 @@
 //! Leases: reads without messages, for groups that rely on their clocks (thesis §6.4.1).
 //!
-//! A node that hears a leader promises to vote for no other node within an election timeout. If a majority
-//! has promised this, no other node can be elected, and the leader may answer reads at once. It counts its
-//! lease from the time at which it *sent* the heartbeat that the majority answered. So the lease ends before
-//! the promises do, unless a clock drifts more than configured. A node that restarts does not know its
-//! promises, so it grants no vote for as long as one can last.
+//! A node that hears a leader promises to vote for no other node within an election timeout. If a
+//! majority has promised this, no other node can be elected, and the leader may answer reads at
+//! once. It counts its lease from the time at which it *sent* the heartbeat that the majority
+//! answered. So the lease ends before the promises do, unless a clock drifts more than configured.
+//! A node that restarts does not know its promises, so it grants no vote for as long as one can
+//! last.
 //!
-//! A transfer of leadership is an exception: the followers vote at once for the node that the leader has
-//! ordered to campaign. That node leads only after the old leader has answered it in the new term, and so has
-//! ended its lease (`VoteTally::awaits_leader`).
+//! A transfer of leadership is an exception: the followers vote at once for the node that the
+//! leader has ordered to campaign. That node leads only after the old leader has answered it in the
+//! new term, and so has ended its lease (`VoteTally::awaits_leader`).
 
 use std::time::Duration;
 
@@ -19,17 +20,17 @@ use crate::id::NodeId;
 use crate::time::Timestamp;
 
 impl NodeState {
-    /// Promises to vote for no other node than `leader` within an election timeout, if the group reads by
-    /// lease.
+    /// Promises to vote for no other node than `leader` within an election timeout, if the group
+    /// reads by lease.
     pub(crate) fn promise(&mut self, leader: NodeId) {
         if self.config.lease_reads {
             self.promise = Some((leader, self.now + self.config.election_timeout));
         }
     }
 
-    /// Called at the start. This node may have made a promise before, which is not stored. So it grants no
-    /// vote until such a promise would have ended. Hearing a leader does not release it, because that may be
-    /// an earlier leader than the one that holds the promise.
+    /// Called at the start. This node may have made a promise before, which is not stored. So it
+    /// grants no vote until such a promise would have ended. Hearing a leader does not release it,
+    /// because that may be an earlier leader than the one that holds the promise.
     pub(crate) fn keep_former_promise(&mut self) {
         if self.config.lease_reads {
             self.former_promise = self.now + self.config.election_timeout;
@@ -44,7 +45,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// Whether no other node can lead at the moment, so that this leader knows everything that is committed.
+    /// Whether no other node can lead at the moment, so that this leader knows everything that is
+    /// committed.
     pub(crate) fn has_lease(&self, state: &NodeState) -> bool {
         self.lease_end(state).is_some_and(|end| state.now < end)
     }
@@ -70,8 +72,8 @@ impl Leader {
     }
 }
 
-/// The length of a lease: an election timeout, less twice the permitted drift. The leader's clock may be slow
-/// by the drift while a follower's is fast by it.
+/// The length of a lease: an election timeout, less twice the permitted drift. The leader's clock
+/// may be slow by the drift while a follower's is fast by it.
 fn lease_length(state: &NodeState) -> Duration {
     let kept = 100 - 2 * state.config.clock_drift_max_percent.min(40);
     state.config.election_timeout * kept / 100

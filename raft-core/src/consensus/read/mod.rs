@@ -2,15 +2,17 @@
 //!
 //! A read goes through two stages:
 //!
-//! 1. The leader tells the index through which everything was committed when the read was requested. For this
-//!    it must still be the leader, and a round of heartbeats confirms that. A member that does not lead asks
-//!    the leader. If the two are a quorum, the request itself confirms it (`asking_voter`).
-//! 2. The node on which the read was requested waits until its state machine has applied that index.
+//! 1. The leader tells the index through which everything was committed when the read was
+//!    requested. For this it must still be the leader, and a round of heartbeats confirms that. A
+//!    member that does not lead asks the leader. If the two are a quorum, the request itself
+//!    confirms it (`asking_voter`).
+//! 2. The node on which the read was requested waits until its state machine has applied that
+//!    index.
 //!
-//! A read of bounded staleness needs only what was committed a given time ago. After each read that a round
-//! has confirmed, the node knows that it has everything that was committed when that read was requested. If
-//! this was recently enough, it serves the bounded read at once, without the leader. Only its own clock
-//! matters for this.
+//! A read of bounded staleness needs only what was committed a given time ago. After each read that
+//! a round has confirmed, the node knows that it has everything that was committed when that read
+//! was requested. If this was recently enough, it serves the bounded read at once, without the
+//! leader. Only its own clock matters for this.
 
 mod asking_voter;
 mod group_time;
@@ -28,13 +30,14 @@ use crate::collections::queue::pop_front_if;
 use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, ReadId, Round};
 
-/// The longest time that a read waits for the state machine, in multiples of the time that it waits for the
-/// leader's answer.
+/// The longest time that a read waits for the state machine, in multiples of the time that it waits
+/// for the leader's answer.
 const APPLY_WAIT_FACTOR: u32 = 10;
 
 impl Reads {
-    /// `first_request` must differ from the numbers that this node has used before its last start. Otherwise
-    /// a late reply to an old request could confirm a new read, which would then miss later entries.
+    /// `first_request` must differ from the numbers that this node has used before its last start.
+    /// Otherwise a late reply to an old request could confirm a new read, which would then miss
+    /// later entries.
     pub(super) fn new(first_request: u64) -> Self {
         Self {
             next_request: ReadId(first_request),
@@ -107,8 +110,8 @@ impl UnconfirmedReads {
             .any(|read| matches!(read.origin, ReadOrigin::Remote(node, _) if node == peer))
     }
 
-    /// A majority has answered `round`, so this node was still the leader when the round began. That confirms
-    /// the reads that were queued before it.
+    /// A majority has answered `round`, so this node was still the leader when the round began.
+    /// That confirms the reads that were queued before it.
     pub(super) fn confirm(&mut self, round: Round, state: &mut NodeState, out: &mut Effects) {
         while let Some(read) = pop_front_if(&mut self.queue, |read| read.round <= round) {
             self.uncommitted.push(read);
@@ -116,8 +119,8 @@ impl UnconfirmedReads {
         self.answer_committed(state, out);
     }
 
-    /// Answers the confirmed reads, except those that wait for the commit of the entry whose time they
-    /// return.
+    /// Answers the confirmed reads, except those that wait for the commit of the entry whose time
+    /// they return.
     pub(super) fn answer_committed(&mut self, state: &mut NodeState, out: &mut Effects) {
         let committed = state.committed;
         let is_due = |read: &mut UnconfirmedRead| read.timed_by <= committed;
@@ -142,9 +145,9 @@ impl UnconfirmedReads {
 }
 
 impl NodeState {
-    /// Decides about new reads. Returns them if they have to wait. Otherwise they were answered: bounded
-    /// reads at once, if this node has everything that they need, and others as overload, if too many reads
-    /// wait.
+    /// Decides about new reads. Returns them if they have to wait. Otherwise they were answered:
+    /// bounded reads at once, if this node has everything that they need, and others as overload,
+    /// if too many reads wait.
     pub(super) fn admit_reads(
         &mut self,
         reads: Vec<ReadId>,
@@ -182,8 +185,8 @@ impl NodeState {
         complete.is_some_and(|as_of| self.now.since(as_of) <= lag)
     }
 
-    /// Asks the leader for the index of these reads, with one request for all of them. They never join a request
-    /// that was sent before, because its answer may be older than they are.
+    /// Asks the leader for the index of these reads, with one request for all of them. They never
+    /// join a request that was sent before, because its answer may be older than they are.
     pub(super) fn forward_reads(
         &mut self,
         reads: ReadBatch,
@@ -198,8 +201,8 @@ impl NodeState {
         self.send(leader, freshness.question(read), out);
     }
 
-    /// There is no leader that can confirm these reads. Bounded reads wait for another one. The others fail
-    /// at once, so that their callers can try another node.
+    /// There is no leader that can confirm these reads. Bounded reads wait for another one. The
+    /// others fail at once, so that their callers can try another node.
     pub(super) fn keep_or_fail_reads(&mut self, reads: ReadBatch, out: &mut Effects) {
         if matches!(reads.freshness, Freshness::Bounded(_)) {
             self.keep_forwarded(reads);
@@ -236,8 +239,9 @@ impl NodeState {
         self.release_reads(out);
     }
 
-    /// Sends the requests for forwarded reads again, because the request or its answer may be lost, or the
-    /// leader may have changed. Fails reads that have waited for too long, so that every read ends.
+    /// Sends the requests for forwarded reads again, because the request or its answer may be lost,
+    /// or the leader may have changed. Fails reads that have waited for too long, so that every
+    /// read ends.
     pub(super) fn retry_reads(&mut self, leader: Option<NodeId>, out: &mut Effects) {
         let timeout = 2 * self.config.election_timeout;
         let now = self.now;
@@ -344,7 +348,8 @@ impl NodeState {
         self.timers.set(Timer::Reads, again);
     }
 
-    /// Answers another member's question for a read index. `None` says that this node does not lead.
+    /// Answers another member's question for a read index. `None` says that this node does not
+    /// lead.
     pub(super) fn answer_read(
         &self,
         to: NodeId,
@@ -357,8 +362,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// Handles reads that were requested on this node. A lease confirms them at once, if they may use it and
-    /// there is one. Otherwise they wait for a round of heartbeats.
+    /// Handles reads that were requested on this node. A lease confirms them at once, if they may
+    /// use it and there is one. Otherwise they wait for a round of heartbeats.
     pub(super) fn on_reads(&mut self, state: &mut NodeState, reads: ReadBatch, out: &mut Effects) {
         if reads.freshness == Freshness::Lease && self.has_lease(state) {
             state.await_applied(reads, state.committed);
@@ -371,8 +376,8 @@ impl Leader {
         }
     }
 
-    /// Handles a request of this term from another member, as [`on_reads`](Self::on_reads). It needs no round either if
-    /// that member and this node are a quorum.
+    /// Handles a request of this term from another member, as [`on_reads`](Self::on_reads). It
+    /// needs no round either if that member and this node are a quorum.
     pub(super) fn on_read_index(
         &mut self,
         state: &mut NodeState,
@@ -410,14 +415,16 @@ impl Leader {
 
     /// An index through which everything is committed, as long as no later leader is elected.
     ///
-    /// A new leader does not know yet what earlier leaders have committed. It knows when it has committed `first`, its own
-    /// first entry (thesis §6.4). So reads wait at least until `first` is applied.
+    /// A new leader does not know yet what earlier leaders have committed. It knows when it has
+    /// committed `first`, its own first entry (thesis §6.4). So reads wait at least until `first`
+    /// is applied.
     fn read_index(&self, state: &NodeState) -> LogIndex {
         state.committed.max(self.first)
     }
 
-    /// Sends a heartbeat to a reader that may not know the commit index. No round tells it, and without it the reader applies
-    /// nothing. This does not wait for the reader's acknowledgement, which would cost a second round trip.
+    /// Sends a heartbeat to a reader that may not know the commit index. No round tells it, and
+    /// without it the reader applies nothing. This does not wait for the reader's acknowledgement,
+    /// which would cost a second round trip.
     fn tell_commit(&mut self, state: &NodeState, reader: NodeId, out: &mut Effects) {
         if let Some(progress) = self.peers.get_mut(&reader)
             && progress.noticed < state.committed
@@ -428,9 +435,10 @@ impl Leader {
         }
     }
 
-    /// Queues reads for the next round of heartbeats, and begins it at once if no other reads are queued. One
-    /// round confirms all reads that were queued before it began, so reads that come during a round share the
-    /// next one (thesis §6.4). `timed_by` is the entry whose time the reads return, or zero.
+    /// Queues reads for the next round of heartbeats, and begins it at once if no other reads are
+    /// queued. One round confirms all reads that were queued before it began, so reads that come
+    /// during a round share the next one (thesis §6.4). `timed_by` is the entry whose time the
+    /// reads return, or zero.
     fn await_round(
         &mut self,
         state: &mut NodeState,
@@ -461,8 +469,8 @@ impl Leader {
         }
     }
 
-    /// Confirms the reads whose round a majority has answered, and begins the next round if others wait for
-    /// it.
+    /// Confirms the reads whose round a majority has answered, and begins the next round if others
+    /// wait for it.
     pub(super) fn confirm_reads(&mut self, state: &mut NodeState, out: &mut Effects) {
         let Some(confirmed) = self.answered_round(state) else {
             return;

@@ -1,10 +1,12 @@
 //! Chooses the peers that a leader asks to confirm reads.
 //!
-//! A read needs the replies of a majority (thesis §6.4); further replies only cost time. So while reads are frequent,
-//! the leader asks only the voters that have answered first. If those are late, it asks all peers again. Each regular
-//! heartbeat goes to all peers, and the choice begins again after it.
+//! A read needs the replies of a majority (thesis §6.4); further replies only cost time. So while
+//! reads are frequent, the leader asks only the voters that have answered first. If those are late,
+//! it asks all peers again. Each regular heartbeat goes to all peers, and the choice begins again
+//! after it.
 //!
-//! Safety does not depend on the choice, because replies are counted in the same way whichever peers were asked.
+//! Safety does not depend on the choice, because replies are counted in the same way whichever
+//! peers were asked.
 
 use crate::consensus::effect::Effects;
 use crate::consensus::state::NodeState;

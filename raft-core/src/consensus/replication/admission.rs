@@ -1,16 +1,18 @@
 //! Decides whether a leader accepts a command. It rejects one that is too large, or if too many are
 //! waiting to be applied (backpressure). There are two more reasons:
 //!
-//! **Full disks** (rule 188). The leader rejects commands while no quorum has room for them. Every other entry is
-//! appended, and a follower stores every entry, so the group can still elect a leader, serve reads and add
-//! members. A leader with a full disk transfers its leadership to a voter that has room (`priority`), and every
-//! node with a full disk purges as much of its log as it can (`snapshot`).
+//! **Full disks** (rule 188). The leader rejects commands while no quorum has room for them. Every
+//! other entry is appended, and a follower stores every entry, so the group can still elect a
+//! leader, serve reads and add members. A leader with a full disk transfers its leadership to a
+//! voter that has room (`priority`), and every node with a full disk purges as much of its log as
+//! it can (`snapshot`).
 //!
-//! **Command versions.** New releases of a program can have new commands, and the members are upgraded one after
-//! another. A member that cannot apply an entry has to stop or wait. So members tell their leader the latest version that
-//! they know, and the leader accepts the first command of a new version only if every member knows it. After
-//! that, the log contains the version, and all commands up to that version are accepted. A member that is down counts
-//! with the version that it has last announced, if a service remembers that (rule 260).
+//! **Command versions.** New releases of a program can have new commands, and the members are
+//! upgraded one after another. A member that cannot apply an entry has to stop or wait. So members
+//! tell their leader the latest version that they know, and the leader accepts the first command of
+//! a new version only if every member knows it. After that, the log contains the version, and all
+//! commands up to that version are accepted. A member that is down counts with the version that it
+//! has last announced, if a service remembers that (rule 260).
 
 use crate::consensus::effect::Refusal;
 use crate::consensus::state::role::Leader;
@@ -20,12 +22,13 @@ use crate::id::{LogIndex, NodeId};
 use crate::message::Round;
 use crate::restoration::Restoration;
 
-/// A follower reports a full disk by this value of `lost_after` in its replies to heartbeats. No loss has this
-/// value, so a leader that does not know the report ignores it.
+/// A follower reports a full disk by this value of `lost_after` in its replies to heartbeats. No
+/// loss has this value, so a leader that does not know the report ignores it.
 pub(crate) const DISK_IS_FULL: LogIndex = LogIndex::new(u64::MAX);
 
 impl NodeState {
-    /// The limit of the commands that are not applied yet: that of the group, or its share of its host's.
+    /// The limit of the commands that are not applied yet: that of the group, or its share of its
+    /// host's.
     pub(crate) fn unapplied_bytes_max(&self) -> usize {
         let own = self.config.unapplied_bytes_max;
         let share = self
@@ -43,7 +46,8 @@ impl Leader {
         self.full_disks.extend(is_full.then_some(node));
     }
 
-    /// A voter with a full disk, if the running voters that have room for `proposal` do not form a quorum.
+    /// A voter with a full disk, if the running voters that have room for `proposal` do not form a
+    /// quorum.
     pub(crate) fn full_voter(&self, state: &NodeState, proposal: &Proposal) -> Option<NodeId> {
         if !state.disk_is_full && self.full_disks.is_empty() {
             return None; // Every proposal comes here.
@@ -63,8 +67,8 @@ impl Leader {
         (!is_abort && !quorum::has_majority(state.membership(), has_room)).then_some(voter)
     }
 
-    /// `from` reports, in reply to `round`, the latest version of commands that it knows. A late reply to
-    /// an earlier round is ignored, because the program may have been replaced since.
+    /// `from` reports, in reply to `round`, the latest version of commands that it knows. A late
+    /// reply to an earlier round is ignored, because the program may have been replaced since.
     pub(crate) fn on_command_version(&mut self, from: NodeId, round: Round, version: u16) {
         if let Some(progress) = self.peers.get_mut(&from)
             && round >= progress.round
@@ -85,7 +89,8 @@ impl Leader {
             }
             self.peers.get(&member)?.command_version
         };
-        // A remembered member may return with an older program, and stop. So the others must form a quorum.
+        // A remembered member may return with an older program, and stop. So the others must form a
+        // quorum.
         let may_remember = quorum::has_majority(state.membership(), |voter| told(voter).is_some());
         let remembered = state.last_versions.as_ref().filter(|_| may_remember);
         let known = |member| told(member).or_else(|| remembered?.get(&member).copied());

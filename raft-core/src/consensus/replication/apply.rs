@@ -1,4 +1,5 @@
-//! Passes committed entries to the state machine: in order, each once, and a bounded amount at a time.
+//! Passes committed entries to the state machine: in order, each once, and a bounded amount at a
+//! time.
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ impl ApplyQueue {
         }
     }
 
-    /// How long the state machine has lacked entries that an earlier [check](Self::check_lag) noted. Zero if
-    /// it keeps up.
+    /// How long the state machine has lacked entries that an earlier [check](Self::check_lag)
+    /// noted. Zero if it keeps up.
     pub(crate) fn lag(&self, now: Timestamp) -> Duration {
         self.behind_since()
             .map_or(Duration::ZERO, |since| now.since(since))
@@ -82,7 +83,8 @@ impl ApplyQueue {
         matches!(self.integrity, Integrity::Missing | Integrity::Outdated)
     }
 
-    /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule 104).
+    /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule
+    /// 104).
     pub(crate) fn is_restoring(&self) -> bool {
         self.restoring.is_some()
     }
@@ -118,9 +120,9 @@ impl ApplyQueue {
 }
 
 impl NodeState {
-    /// Gives the next entries to the state machine, as many as there is room for. They must be committed, and
-    /// durable on this node, so that the state machine never contains an entry that the log could still lose
-    /// (rule 46).
+    /// Gives the next entries to the state machine, as many as there is room for. They must be
+    /// committed, and durable on this node, so that the state machine never contains an entry that
+    /// the log could still lose (rule 46).
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
@@ -153,7 +155,8 @@ impl NodeState {
         }
     }
 
-    /// Entries for the state machine were read from the disk. A snapshot may have replaced them meanwhile.
+    /// Entries for the state machine were read from the disk. A snapshot may have replaced them
+    /// meanwhile.
     pub(crate) fn on_fetched_to_apply(&mut self, mut entries: Vec<Entry>, out: &mut Effects) {
         self.apply.fetching = false;
         let next = self.apply.handed.next();

@@ -1,4 +1,5 @@
-//! Decides whether a node has caught up: its state machine has applied the log, so that it can serve (rule 377).
+//! Decides whether a node has caught up: its state machine has applied the log, so that it can
+//! serve (rule 377).
 //!
 //! A node has a backlog after its start, after it has received a snapshot, and when it follows with
 //! a slow state machine. Under load no member ever has applied everything. So catching up is
@@ -6,18 +7,19 @@
 //! entries that were committed when it began. The backlog ends with a round of at most an election
 //! timeout.
 //!
-//! A state machine that is no faster than the writes never has such a round. Waiting for it would not help, so its backlog no longer
-//! counts once its rounds stop getting shorter.
+//! A state machine that is no faster than the writes never has such a round. Waiting for it would
+//! not help, so its backlog no longer counts once its rounds stop getting shorter.
 
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{Backlog, NodeState};
 use crate::id::{LogId, LogIndex, NodeId};
 use crate::message::Round;
 
-/// A follower reports its backlog by this value of `lost_after` in its replies to heartbeats. No loss has this value, so a
-/// leader that does not know the report ignores it.
+/// A follower reports its backlog by this value of `lost_after` in its replies to heartbeats. No
+/// loss has this value, so a leader that does not know the report ignores it.
 pub(crate) const HAS_BACKLOG: LogIndex = LogIndex::new(u64::MAX - 1);
-/// A backlog no longer counts after this many rounds, even if each was a little shorter than the one before it.
+/// A backlog no longer counts after this many rounds, even if each was a little shorter than the
+/// one before it.
 const ROUNDS_MAX: u32 = 10;
 
 impl NodeState {
@@ -47,7 +49,8 @@ impl NodeState {
         self.advance_backlog(commit.term == self.term() || !has_tail);
     }
 
-    /// Ends the current round if it is applied. The first round begins when this node `knows_commit` of the group.
+    /// Ends the current round if it is applied. The first round begins when this node
+    /// `knows_commit` of the group.
     #[inline]
     pub(crate) fn advance_backlog(&mut self, knows_commit: bool) {
         if let Some(backlog) = self.apply.backlog.0.take() {

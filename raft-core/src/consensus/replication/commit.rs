@@ -7,10 +7,11 @@ use crate::consensus::state::{NodeState, quorum};
 use crate::id::{LogIndex, NodeId};
 
 impl Leader {
-    /// Commits the entries that a majority of the voters stores durably, if the last of them is an entry of
-    /// this term. An entry of an earlier term can still be replaced although a majority stores it (thesis
-    /// §3.6.2, figure 3.7). Only the voters of the membership in force count. This node is one of them if it
-    /// has a vote, and counts with the part of the log that is on its own disk.
+    /// Commits the entries that a majority of the voters stores durably, if the last of them is an
+    /// entry of this term. An entry of an earlier term can still be replaced although a majority
+    /// stores it (thesis §3.6.2, figure 3.7). Only the voters of the membership in force count.
+    /// This node is one of them if it has a vote, and counts with the part of the log that is on
+    /// its own disk.
     pub(crate) fn advance_commit(&mut self, state: &mut NodeState, out: &mut Effects) {
         if state.committed == state.log.last().id.index {
             return; // Nothing is left to commit. In a group of three, every second acknowledgement finds this.
@@ -42,8 +43,8 @@ impl Leader {
         *awaited = index.max(*awaited);
     }
 
-    /// Sends an additional heartbeat to each node that waits for a commit, if its entry is committed and
-    /// stored there. So the node need not wait for the next regular heartbeat.
+    /// Sends an additional heartbeat to each node that waits for a commit, if its entry is
+    /// committed and stored there. So the node need not wait for the next regular heartbeat.
     pub(crate) fn send_commit_notices(&mut self, state: &NodeState, out: &mut Effects) {
         let (round, peers) = (self.round, &mut self.peers);
         self.commit_notices.retain(|node, index| {
@@ -62,8 +63,9 @@ impl Leader {
 }
 
 impl Follower {
-    /// The leader has committed everything through `commit`. This node commits only the part of it that was
-    /// compared with the leader's log, because later entries may be those of another leader (rule 35).
+    /// The leader has committed everything through `commit`. This node commits only the part of it
+    /// that was compared with the leader's log, because later entries may be those of another
+    /// leader (rule 35).
     pub(super) fn commit_verified(
         &self,
         state: &mut NodeState,

@@ -101,8 +101,8 @@ impl Raft {
 }
 
 impl Follower {
-    /// Stores entries if the log contains `previous`, the entry before them, and acknowledges them when they
-    /// are durable. `commit` is the leader's commit index.
+    /// Stores entries if the log contains `previous`, the entry before them, and acknowledges them
+    /// when they are durable. `commit` is the leader's commit index.
     pub(crate) fn on_append(
         &mut self,
         state: &mut NodeState,
@@ -122,7 +122,8 @@ impl Follower {
             return state.halt(fault, out);
         }
 
-        // If the entries after ignored ones were rejected, the leader would repeat them all at once, again and again.
+        // If the entries after ignored ones were rejected, the leader would repeat them all at
+        // once, again and again.
         let last = state.log.last().id.index;
         let follows_ignored =
             self.awaits_bootstrap && !entries.is_empty() && previous.index > last && commit <= last;
@@ -135,11 +136,12 @@ impl Follower {
 
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);
-        // Entries that are committed here are also in the leader's log. So they need no comparison, which
-        // would be impossible if they are purged (rule 36).
+        // Entries that are committed here are also in the leader's log. So they need no comparison,
+        // which would be impossible if they are purged (rule 36).
         let known = state.committed;
 
-        // Every initial membership is entry 1.1, so only a checksum shows that two of them are equal.
+        // Every initial membership is entry 1.1, so only a checksum shows that two of them are
+        // equal.
         let is_doubtful = entries.is_empty()
             && previous.index == LogIndex::FIRST
             && self.verified.max(self.acknowledged) == LogIndex::ZERO;
@@ -181,8 +183,8 @@ impl Follower {
             entry.index() > known && state.log.term_at(entry.index()) != Some(entry.term())
         };
         if let Some(first) = entries.iter().find(is_new).map(Entry::index) {
-            // The log is truncated only where it differs. A late duplicate of an earlier message must not
-            // remove the entries that came after it (rule 33).
+            // The log is truncated only where it differs. A late duplicate of an earlier message
+            // must not remove the entries that came after it (rule 33).
             if first <= state.log.last().id.index {
                 state.truncate(first, out);
             }
@@ -193,14 +195,15 @@ impl Follower {
         self.verified = self.verified.max(covered.index);
         self.commit_verified(state, commit, out);
 
-        // Not the last index of this log, which may have entries after `covered` that the leader does not
-        // have (rule 34).
+        // Not the last index of this log, which may have entries after `covered` that the leader
+        // does not have (rule 34).
         let matched = covered.index.max(known);
         state.send_when_durable(from, Body::AppendAccepted { matched }, out);
     }
 
-    /// The leader is alive, and names a committed entry with its checksum. If this log has the same entry, it
-    /// equals the leader's log up to there, and the entries can be committed here too (rule 35).
+    /// The leader is alive, and names a committed entry with its checksum. If this log has the same
+    /// entry, it equals the leader's log up to there, and the entries can be committed here too
+    /// (rule 35).
     pub(crate) fn on_heartbeat(
         &mut self,
         state: &mut NodeState,
@@ -232,7 +235,8 @@ impl Follower {
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
 
         state.review_backlog(commit.id);
-        // A new leader learns only later why a state machine has halted, and must not count on it meanwhile.
+        // A new leader learns only later why a state machine has halted, and must not count on it
+        // meanwhile.
         let is_behind = state.has_backlog() || state.apply.is_halted();
         let lost_after = lost_after.or(is_behind.then_some(HAS_BACKLOG));
 
@@ -258,15 +262,16 @@ impl Follower {
         state.send(from, reply, out);
     }
 
-    /// Whether the state machine lacks entries that were committed an election timeout ago. If this node led,
-    /// all clients would have to wait for its state machine. Must be called with every heartbeat.
+    /// Whether the state machine lacks entries that were committed an election timeout ago. If this
+    /// node led, all clients would have to wait for its state machine. Must be called with every
+    /// heartbeat.
     fn lags(state: &mut NodeState) -> bool {
         state.apply.check_lag(state.now, state.committed);
         state.apply.lag(state.now) >= state.config.election_timeout
     }
 
-    /// Ignores the snapshot, or commits through its last entry, or installs it: the first if all of it is
-    /// committed here, the second if the log has its last entry (rule 102).
+    /// Ignores the snapshot, or commits through its last entry, or installs it: the first if all of
+    /// it is committed here, the second if the log has its last entry (rule 102).
     fn on_snapshot(
         &mut self,
         state: &mut NodeState,
@@ -336,7 +341,8 @@ impl NodeState {
         self.restore(meta, out);
     }
 
-    /// Gives a machine that lacks its state a snapshot from within the log. The log stays (rule 228).
+    /// Gives a machine that lacks its state a snapshot from within the log. The log stays (rule
+    /// 228).
     fn regain_state(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         self.compaction.snapshot = Some(meta.id());
         self.compaction.snapshot_bytes = meta.size;
@@ -360,8 +366,9 @@ impl NodeState {
         self.timers.stop(Timer::Snapshot);
     }
 
-    /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no disk loses
-    /// data: the same term and index with a different checksum, or a [`conflict`](Self::conflict) (rule 32).
+    /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no
+    /// disk loses data: the same term and index with a different checksum, or a
+    /// [`conflict`](Self::conflict) (rule 32).
     #[inline]
     fn contradiction(&self, leader: NodeId, theirs: ChainLink) -> Option<Fault> {
         match self.log.link_at(theirs.id.index) {
@@ -376,8 +383,8 @@ impl NodeState {
         }
     }
 
-    /// The fault if this node has committed a different entry than the leader's entry `theirs`. A purged entry
-    /// had at most the term of the last purged one.
+    /// The fault if this node has committed a different entry than the leader's entry `theirs`. A
+    /// purged entry had at most the term of the last purged one.
     pub(crate) fn conflict(&self, theirs: LogId) -> Option<Fault> {
         let is_rival = self.began_differently(theirs);
         if theirs.index > self.committed && !is_rival {
@@ -394,8 +401,8 @@ impl NodeState {
     }
 }
 
-/// Whether indexes rise by one after `previous`, terms never fall or exceed the leader's, and each entry
-/// names the checksum of the one before it (rule 37).
+/// Whether indexes rise by one after `previous`, terms never fall or exceed the leader's, and each
+/// entry names the checksum of the one before it (rule 37).
 fn is_contiguous(previous: LogId, entries: &[Entry], term: Term) -> bool {
     // Only the place before the first entry has index zero and term zero.
     let is_origin = previous.index == LogIndex::ZERO;

@@ -1,9 +1,9 @@
 //! Forwards proposals from a follower to its leader, so that any member can accept writes. A
 //! command must be appended at most once, whatever the network does.
 //!
-//! The node sends the commands to the leader, and the leader answers at which indexes it has appended them.
-//! Neither of them repeats a message or passes it on. If a message is lost, the node does not know whether
-//! the commands were appended.
+//! The node sends the commands to the leader, and the leader answers at which indexes it has
+//! appended them. Neither of them repeats a message or passes it on. If a message is lost, the node
+//! does not know whether the commands were appended.
 //!
 //! The leader must append the commands at most once, even if the network repeats the message. So it
 //! records the numbers of the messages that it has received in its term. It must also reject only
@@ -13,8 +13,8 @@
 //! A message is rejected if a later one from the same node has overtaken it, because its callers
 //! may have given up and sent their next commands.
 //!
-//! After each start a node numbers its messages from another random number, so an answer to a message from
-//! before does not fit a new one.
+//! After each start a node numbers its messages from another random number, so an answer to a
+//! message from before does not fit a new one.
 
 use std::time::Duration;
 
@@ -44,13 +44,13 @@ struct Answer {
 
 /// The largest number of commands in one message, whatever their size.
 const COMMANDS_MAX: usize = 1_024;
-/// The number of bytes that the slowest usable link carries in a second. The node waits longer for an answer
-/// if more commands are on their way.
+/// The number of bytes that the slowest usable link carries in a second. The node waits longer for
+/// an answer if more commands are on their way.
 const SLOWEST_LINK_BYTES: usize = 64 << 10;
 
 impl Forwards {
-    /// `first` must differ from the numbers that this node has used before its last start. Otherwise the
-    /// leader could take a new message for a repeated one.
+    /// `first` must differ from the numbers that this node has used before its last start.
+    /// Otherwise the leader could take a new message for a repeated one.
     pub(crate) fn new(first: u64) -> Self {
         Self {
             next: ForwardId(first),
@@ -64,8 +64,9 @@ impl Forwards {
         self.taken.clear();
     }
 
-    /// Records a message with commands for the leader of `term`. Returns whether it is certain that this node
-    /// has not received the message before: it is, or was, that leader, and has not recorded the number.
+    /// Records a message with commands for the leader of `term`. Returns whether it is certain that
+    /// this node has not received the message before: it is, or was, that leader, and has not
+    /// recorded the number.
     fn take_if_new(&mut self, term: Term, from: NodeId, forward: ForwardId) -> bool {
         term == self.led && self.taken.entry(from).or_default().insert(forward.0)
     }
@@ -190,7 +191,8 @@ impl Leader {
             count,
             refused,
         };
-        // Sent before the entries, so that the node usually knows its indexes before it applies them.
+        // Sent before the entries, so that the node usually knows its indexes before it applies
+        // them.
         state.send(from, answer, out);
 
         if count > 0 {
@@ -297,7 +299,8 @@ impl NodeState {
         self.send(to, body, out);
     }
 
-    /// The leader of `term` has answered. The answer is valid even if this node has a later term now.
+    /// The leader of `term` has answered. The answer is valid even if this node has a later term
+    /// now.
     fn on_forward_answer(&mut self, from: NodeId, term: Term, answer: Answer, out: &mut Effects) {
         let forward = answer.forward;
         self.note_answered(forward);
@@ -330,8 +333,8 @@ impl NodeState {
         });
     }
 
-    /// Shortens the wait for the answers of `peer`, because they come soon or not at all: the connection broke, or
-    /// `peer` no longer leads. It counts as silent from `silent_at` on.
+    /// Shortens the wait for the answers of `peer`, because they come soon or not at all: the
+    /// connection broke, or `peer` no longer leads. It counts as silent from `silent_at` on.
     pub(crate) fn doubt_forwards(&mut self, peer: NodeId, silent_at: Timestamp) {
         let soon = self.now + forward_timeout(&self.config);
         self.forwards.unanswered.0 = None;

@@ -1,7 +1,8 @@
 //! Decides which heartbeats a leader on a host can skip, and when it needs no timer at all. With
 //! thousands of groups, their heartbeats would otherwise keep the host busy (`hosted`).
 //!
-//! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not [idle](Leader::is_idle).
+//! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not
+//! [idle](Leader::is_idle).
 
 use super::leader::heartbeat;
 use crate::consensus::effect::Effects;
@@ -17,8 +18,8 @@ const OVERDUE_WITHHELD_MAX: u32 = 2;
 impl Leader {
     /// Sends those regular heartbeats that are needed. On a lone node, all are.
     ///
-    /// Otherwise each group whose work waits would add messages with every interval, and a host that has fallen behind would
-    /// never catch up (rule 200).
+    /// Otherwise each group whose work waits would add messages with every interval, and a host
+    /// that has fallen behind would never catch up (rule 200).
     pub(super) fn start_regular_round(&mut self, state: &mut NodeState, out: &mut Effects) {
         if !self.needs_round(state) {
             return;
@@ -62,7 +63,8 @@ impl Leader {
         state.config.lease_reads || self.read_quorum.rounds > 0
     }
 
-    /// Counts the peer as informed of the commit, and returns the heartbeat that tells it, unless a reply is needed (`relay`).
+    /// Counts the peer as informed of the commit, and returns the heartbeat that tells it, unless a
+    /// reply is needed (`relay`).
     pub(crate) fn take_relayed_heartbeat(
         &mut self,
         state: &NodeState,
@@ -82,7 +84,8 @@ impl Leader {
 
         let progress = self.peers.get_mut(&peer)?;
         let (round, end) = progress.informed?;
-        // The peer's silence means that its last reply still holds, so there must be one for the current membership.
+        // The peer's silence means that its last reply still holds, so there must be one for the
+        // current membership.
         let has_replied = progress.round >= round && end >= state.memberships.current_at().index;
         if !has_replied || end == last || progress.matched < last {
             return None;
@@ -92,8 +95,9 @@ impl Leader {
         Some(heartbeat(state, Round::RELAYED, progress, last))
     }
 
-    /// Whether the peer can do without this regular heartbeat. The link tells both sides that the other one is alive, and
-    /// appends tell the commit index. One heartbeat in each election timeout keeps the other facts current.
+    /// Whether the peer can do without this regular heartbeat. The link tells both sides that the
+    /// other one is alive, and appends tell the commit index. One heartbeat in each election
+    /// timeout keeps the other facts current.
     fn can_wait(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
         if self.is_served(state, peer, progress) {
             return true;
@@ -183,8 +187,8 @@ impl Leader {
         }
     }
 
-    /// A late reply may replace newer facts about its sender. No regular round would correct them on an idle leader, so it
-    /// needs one more.
+    /// A late reply may replace newer facts about its sender. No regular round would correct them
+    /// on an idle leader, so it needs one more.
     pub(crate) fn doubt_late_reply(
         &mut self,
         peer: NodeId,
@@ -206,8 +210,9 @@ impl Leader {
     fn is_current(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
         let last = state.log.last().id.index;
         let knows_commit = |(round, end)| end == last && progress.round >= round;
-        // A voter that cannot lead is being repaired, or is slow, and only its replies tell when that is over. A full disk
-        // ends the delegation when it has room again. A vote that waits for an operator does not come back by itself.
+        // A voter that cannot lead is being repaired, or is slow, and only its replies tell when
+        // that is over. A full disk ends the delegation when it has room again. A vote that waits
+        // for an operator does not come back by itself.
         let is_lasting = self.full_disks.contains(&peer)
             || (self.counted_progress(state, peer).is_none()
                 && state.membership().incarnation(peer).is_some()

@@ -24,7 +24,8 @@ use crate::time::Timestamp;
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 /// Such a node also declines leadership transfers for this many election timeouts.
 const UNWILLING_TIMEOUTS: u32 = 200;
-/// Forwarded commands without an answer count as on their way for this long, because a transport may lose them silently.
+/// Forwarded commands without an answer count as on their way for this long, because a transport
+/// may lose them silently.
 const UNANSWERED_MAX: Duration = Duration::from_secs(5);
 
 impl Leader {
@@ -53,7 +54,8 @@ impl Leader {
     /// Whether a commit that needs this member would be late.
     #[inline]
     pub(crate) fn is_behind(&self, state: &NodeState, progress: &Progress) -> bool {
-        // A new leader does not know the age of the entries that were committed before its election.
+        // A new leader does not know the age of the entries that were committed before its
+        // election.
         let lacks_old_entries = progress.matched < self.committed_at_election.0
             && !matches!(progress.state, Replication::Probe { .. });
         lacks_old_entries
@@ -65,8 +67,8 @@ impl Leader {
         self.note_lost_entries(state, peer, at..at);
     }
 
-    /// The connection to `peer` timed out at the time `at`. A stream delivers nothing after a lost packet, so the loss covers all
-    /// the time for which the commit has waited without an arrival.
+    /// The connection to `peer` timed out at the time `at`. A stream delivers nothing after a lost
+    /// packet, so the loss covers all the time for which the commit has waited without an arrival.
     fn note_timeout(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
         let Some(progress) = self.peers.get(&peer) else {
             return;
@@ -98,11 +100,12 @@ impl Leader {
         }
     }
 
-    /// Whether this leader must step down, because it commits nothing while its entries keep getting lost. A slow link loses nothing,
-    /// so its leader stays however long an entry takes.
+    /// Whether this leader must step down, because it commits nothing while its entries keep
+    /// getting lost. A slow link loses nothing, so its leader stays however long an entry takes.
     ///
-    /// A voter that this leader does not hear may still reach the others, for example if its handshake with this node needs a large
-    /// packet. So the leader stays only if no quorum can do without it.
+    /// A voter that this leader does not hear may still reach the others, for example if its
+    /// handshake with this node needs a large packet. So the leader stays only if no quorum can do
+    /// without it.
     pub(super) fn cannot_deliver(&self, state: &NodeState) -> bool {
         let heard = |voter| {
             let progress = self.counted_progress(state, voter);
@@ -231,7 +234,8 @@ impl Raft {
             .collect()
     }
 
-    /// A connection between this host and that of `peer` broke at the time `at`. A repetition changes nothing.
+    /// A connection between this host and that of `peer` broke at the time `at`. A repetition
+    /// changes nothing.
     pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
             leader.note_loss_at(&self.state, peer, at);
@@ -241,15 +245,16 @@ impl Raft {
         }
     }
 
-    /// The connection for entries to `peer` timed out at the time `at`. A repetition changes nothing.
+    /// The connection for entries to `peer` timed out at the time `at`. A repetition changes
+    /// nothing.
     pub(crate) fn note_timeout(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
             leader.note_timeout(&self.state, peer, at);
         }
     }
 
-    /// For how long the oldest proposal has waited for its commit at the time `now`. A leader knows that of all proposals, and any
-    /// other node of those that it has forwarded.
+    /// For how long the oldest proposal has waited for its commit at the time `now`. A leader knows
+    /// that of all proposals, and any other node of those that it has forwarded.
     #[inline]
     pub(crate) fn commit_wait(&self, now: Timestamp) -> Duration {
         let state = &self.state;
@@ -268,12 +273,14 @@ impl Raft {
         self.unapplied_bytes() + forwarded.sum::<usize>()
     }
 
-    /// Whether this node has given up waiting for forwarded commands that may still be on their way.
+    /// Whether this node has given up waiting for forwarded commands that may still be on their
+    /// way.
     pub(crate) fn has_unanswered_forwards(&self) -> bool {
         self.state.unanswered().is_some()
     }
 
-    /// The size of the proposals that were under way and are committed, since the last call, in bytes.
+    /// The size of the proposals that were under way and are committed, since the last call, in
+    /// bytes.
     pub(crate) fn take_delivered_bytes(&mut self) -> usize {
         self.state.forget_placed();
         std::mem::take(&mut self.state.delivered_bytes.0)

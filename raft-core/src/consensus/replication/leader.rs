@@ -1,4 +1,5 @@
-//! How a leader appends proposals, sends heartbeats, and decides whether it still leads (thesis §3.5, §6.2).
+//! How a leader appends proposals, sends heartbeats, and decides whether it still leads
+//! (thesis §3.5, §6.2).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,8 +26,8 @@ const IDLE_AFTER_TIMEOUTS: u32 = 10;
 const IDLE_PAUSE_PERCENT: u32 = 250;
 
 impl Leader {
-    /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is the
-    /// leader that has transferred its leadership, if there is one.
+    /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is
+    /// the leader that has transferred its leadership, if there is one.
     pub(crate) fn new(
         state: &NodeState,
         voters: &BTreeMap<NodeId, Incarnation>,
@@ -35,8 +36,8 @@ impl Leader {
         let next = state.log.last().id.index.next();
         let peers = state.peers().into_iter();
 
-        // The membership has the incarnations of its voters, except in a new group. There the votes tell
-        // them.
+        // The membership has the incarnations of its voters, except in a new group. There the votes
+        // tell them.
         let progress = |peer| {
             let recorded = state.membership().incarnation(peer);
             let incarnation = recorded.or(voters.get(&peer).copied());
@@ -127,8 +128,8 @@ impl Leader {
         }
         let time = self.cluster_time(state);
 
-        // Each entry follows the one before it, and needs at least the same version of commands. The log
-        // itself has none of them yet.
+        // Each entry follows the one before it, and needs at least the same version of commands.
+        // The log itself has none of them yet.
         let mut last = state.log.last();
         let mut version = 0;
         let place = |proposal: Proposal| {
@@ -160,8 +161,8 @@ impl Leader {
         state.append([entry].into(), out);
     }
 
-    /// Makes an entry of this leader, which follows `previous`. It contains the commit index, so that every
-    /// node that stores it knows after a restart what was committed (rule 45).
+    /// Makes an entry of this leader, which follows `previous`. It contains the commit index, so
+    /// that every node that stores it knows after a restart what was committed (rule 45).
     fn entry(
         &self,
         state: &NodeState,
@@ -219,9 +220,9 @@ impl Leader {
         self.replicate_to(from, state, out);
     }
 
-    /// The state machine has applied everything through `applied`, so there is room for further proposals.
-    /// Only entries on this node's disk are applied (rule 46). So this limit bounds what waits for the state
-    /// machine, and also what waits for the disk.
+    /// The state machine has applied everything through `applied`, so there is room for further
+    /// proposals. Only entries on this node's disk are applied (rule 46). So this limit bounds what
+    /// waits for the state machine, and also what waits for the disk.
     pub(crate) fn on_applied(&mut self, state: &mut NodeState, applied: LogIndex) {
         while let Some((_, bytes)) = self.unapplied.pop_front_if(|(last, _)| *last <= applied) {
             self.unapplied_bytes -= bytes;
@@ -229,8 +230,9 @@ impl Leader {
         }
     }
 
-    /// Sends a heartbeat, and does everything that a leader does regularly. Returns the reason instead if this node
-    /// has to step down. `deadline` is the time at which the heartbeat was due.
+    /// Sends a heartbeat, and does everything that a leader does regularly. Returns the reason
+    /// instead if this node has to step down. `deadline` is the time at which the heartbeat was
+    /// due.
     pub(crate) fn on_heartbeat_due(
         &mut self,
         state: &mut NodeState,
@@ -242,9 +244,10 @@ impl Leader {
             return Some(stall); // rule 7
         }
 
-        // After a pause of this process, replies of the followers may wait in the inbox. So the check of the
-        // quorum is suspended for an election timeout. This happens again only if a quorum has answered
-        // since, because a process that is always late must still notice that no node answers.
+        // After a pause of this process, replies of the followers may wait in the inbox. So the
+        // check of the quorum is suspended for an election timeout. This happens again only if a
+        // quorum has answered since, because a process that is always late must still notice that
+        // no node answers.
         let is_late = state.now.since(deadline) > state.config.heartbeat_interval;
         if is_late && self.quorum_heard(state) >= Some(self.grace_until) {
             self.grace_until = state.now + state.config.election_timeout;
@@ -284,13 +287,15 @@ impl Leader {
         None
     }
 
-    /// The time until the next heartbeat. While nothing is written it is longer, so that idle groups cost little. Two such
-    /// pauses are still shorter than an election timeout, so the loss of one heartbeat makes no follower campaign.
+    /// The time until the next heartbeat. While nothing is written it is longer, so that idle
+    /// groups cost little. Two such pauses are still shorter than an election timeout, so the loss
+    /// of one heartbeat makes no follower campaign.
     fn heartbeat_pause(&self, state: &NodeState) -> Duration {
         let interval = state.config.heartbeat_interval;
         let timeout = state.config.election_timeout;
         let unwritten = self.cluster_time(state).since(state.log.last_time());
-        // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed then.
+        // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed
+        // then.
         let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
         let is_quiet = unwritten >= IDLE_AFTER_TIMEOUTS * timeout && !is_busy;
         // A leader without answers must notice in time that it has lost its quorum.
@@ -307,7 +312,8 @@ impl Leader {
         state.timers.bring_forward(Timer::Heartbeat, heartbeat);
     }
 
-    /// Whether this leader has heard no majority of the voters for an election timeout (thesis §6.2).
+    /// Whether this leader has heard no majority of the voters for an election timeout
+    /// (thesis §6.2).
     fn has_lost_its_quorum(&self, state: &NodeState) -> bool {
         self.quorum_heard(state).is_some_and(|last_contact| {
             state.now.since(last_contact)
@@ -315,8 +321,8 @@ impl Leader {
         })
     }
 
-    /// The latest time at which, or after which, a majority of the voters was heard. This node counts as
-    /// heard now.
+    /// The latest time at which, or after which, a majority of the voters was heard. This node
+    /// counts as heard now.
     pub(crate) fn quorum_heard(&self, state: &NodeState) -> Option<Timestamp> {
         quorum::agreed(state.membership(), |voter| {
             if voter == state.id {
@@ -327,8 +333,8 @@ impl Leader {
         })
     }
 
-    /// A follower has answered a round of heartbeats. `verified` is the index through which it has compared
-    /// its log with this one.
+    /// A follower has answered a round of heartbeats. `verified` is the index through which it has
+    /// compared its log with this one.
     pub(crate) fn on_heartbeat_reply(
         &mut self,
         state: &mut NodeState,
@@ -353,8 +359,8 @@ impl Leader {
         self.confirm_reads(state, out);
     }
 
-    /// The latest round that a majority of the voters has answered. When it began, this node was still the
-    /// leader.
+    /// The latest round that a majority of the voters has answered. When it began, this node was
+    /// still the leader.
     pub(crate) fn answered_round(&self, state: &NodeState) -> Option<Round> {
         quorum::agreed(state.membership(), |voter| {
             if voter == state.id {
@@ -386,7 +392,8 @@ impl Leader {
         }
     }
 
-    /// Ends the leadership. Reads that are not confirmed fail, so that every request is answered (rule 6).
+    /// Ends the leadership. Reads that are not confirmed fail, so that every request is answered
+    /// (rule 6).
     pub(crate) fn resign(self, state: &mut NodeState, out: &mut Effects) {
         out.push(Effect::LeadershipLost { term: self.term });
         self.unconfirmed_reads.fail(state, out);
@@ -395,9 +402,9 @@ impl Leader {
 
 /// A heartbeat that tells a follower that everything through `through` is committed.
 ///
-/// It names that entry with its checksum, and the follower checks whether it has the same one (rule 35). The
-/// leader does not decide this from `progress`, which may be about a former incarnation of the follower. If
-/// the follower lacks the entry, it learns of the commit from the next appends.
+/// It names that entry with its checksum, and the follower checks whether it has the same one (rule
+/// 35). The leader does not decide this from `progress`, which may be about a former incarnation of
+/// the follower. If the follower lacks the entry, it learns of the commit from the next appends.
 pub(crate) fn heartbeat(
     state: &NodeState,
     round: Round,

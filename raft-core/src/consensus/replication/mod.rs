@@ -100,8 +100,8 @@ impl Leader {
         progress.last_contact = state.now;
 
         let is_current = match &progress.state {
-            // A follower that lacks an entry which it has acknowledged has lost data. Another probe would be
-            // rejected too. The next heartbeat finds the loss (`lost_entries`).
+            // A follower that lacks an entry which it has acknowledged has lost data. Another probe
+            // would be rejected too. The next heartbeat finds the loss (`lost_entries`).
             Replication::Probe {
                 awaiting_reply: true,
                 ..
@@ -117,8 +117,8 @@ impl Leader {
             return; // The rejection is repeated or late (rule 38).
         }
 
-        // No entry after the hint can match, and none of a later term than the hint's. So the search needs
-        // one probe for each term, and not one for each entry.
+        // No entry after the hint can match, and none of a later term than the hint's. So the
+        // search needs one probe for each term, and not one for each entry.
         let latest = hint.index.min(previous.previous());
         let agreed = if latest < state.log.base().id.index {
             latest // The entry is purged, so a snapshot is needed.
@@ -130,16 +130,18 @@ impl Leader {
         self.replicate_to(from, state, out);
     }
 
-    /// Asks a follower how many entries have arrived, if appends have been in flight for long. The entries
-    /// are not sent again only because time has passed: on a slow link the copies would queue behind each
-    /// other.
+    /// Asks a follower how many entries have arrived, if appends have been in flight for long. The
+    /// entries are not sent again only because time has passed: on a slow link the copies would
+    /// queue behind each other.
     ///
-    /// The question is an append without entries, and travels behind those that were sent. So if the follower
-    /// then lacks entries, they were lost, and `on_rejected` sends them again. If it has all of them, it
-    /// repeats the acknowledgement that was lost. The question is sent even if the window is full, because
-    /// otherwise a window that is full of lost messages would stay full permanently.
+    /// The question is an append without entries, and travels behind those that were sent. So if
+    /// the follower then lacks entries, they were lost, and `on_rejected` sends them again. If it
+    /// has all of them, it repeats the acknowledgement that was lost. The question is sent even if
+    /// the window is full, because otherwise a window that is full of lost messages would stay full
+    /// permanently.
     ///
-    /// `verified` is the index through which the follower has compared its log, according to its last reply.
+    /// `verified` is the index through which the follower has compared its log, according to its
+    /// last reply.
     pub(super) fn ask_for_overdue(
         &mut self,
         state: &NodeState,
@@ -162,8 +164,8 @@ impl Leader {
         }
         progress.asked_at = Some(state.now);
 
-        // If even the last entry in flight is purged by now, the follower is asked for the last purged entry.
-        // If it lacks that one, it needs a snapshot.
+        // If even the last entry in flight is purged by now, the follower is asked for the last
+        // purged entry. If it lacks that one, it needs a snapshot.
         let sent = progress.next.previous();
         let previous = state.log.id_at(sent).unwrap_or(state.log.base().id);
         let body = Body::Append {
@@ -190,13 +192,14 @@ impl Leader {
         let is_next = entries
             .first()
             .is_some_and(|first| first.index() == progress.next);
-        // This node may have requested the entries in an earlier leadership, and another leader may have
-        // replaced them since. Equal checksums of the last entry mean that all of them are still in this log.
+        // This node may have requested the entries in an earlier leadership, and another leader may
+        // have replaced them since. Equal checksums of the last entry mean that all of them are
+        // still in this log.
         let is_ours = entries
             .last()
             .is_some_and(|last| state.log.link_at(last.index()) == Some(last.link()));
-        // The follower's state may have changed meanwhile. Then the entries are not needed, or there is no
-        // room for them.
+        // The follower's state may have changed meanwhile. Then the entries are not needed, or
+        // there is no room for them.
         let has_room = match &progress.state {
             Replication::Replicate(in_flight) => !is_full(in_flight, &state.config),
             Replication::Probe { .. } | Replication::Snapshot { .. } => false,
@@ -212,8 +215,8 @@ impl Leader {
         self.replicate_to(to, state, out);
     }
 
-    /// The follower has stored the snapshot, and is about to install it. The leader asks whether it has the
-    /// last entry of the snapshot, and then continues with the entries after it.
+    /// The follower has stored the snapshot, and is about to install it. The leader asks whether it
+    /// has the last entry of the snapshot, and then continues with the entries after it.
     pub(super) fn on_snapshot_sent(
         &mut self,
         state: &mut NodeState,
@@ -244,7 +247,8 @@ impl Leader {
         }
     }
 
-    /// A snapshot was not sent. Tries again a little later, unless another stream has replaced this one.
+    /// A snapshot was not sent. Tries again a little later, unless another stream has replaced this
+    /// one.
     pub(super) fn on_snapshot_not_sent(&mut self, state: &NodeState, to: NodeId, last: LogId) {
         if self.snapshots.end(to, last.index) {
             self.fail_snapshot(state, to);
@@ -268,9 +272,9 @@ impl Leader {
         self.note_loss_at(state, peer, state.now);
     }
 
-    /// The index after which followers still need entries, because they are receiving a snapshot or are
-    /// catching up after one (rule 106). If these entries were purged, such a follower would need another
-    /// snapshot, and so on.
+    /// The index after which followers still need entries, because they are receiving a snapshot or
+    /// are catching up after one (rule 106). If these entries were purged, such a follower would
+    /// need another snapshot, and so on.
     pub(super) fn needed_after(&self, state: &NodeState) -> LogIndex {
         // The log is not kept for a follower that does not answer.
         let needed_after = |progress: &Progress| progress.needed_after(state.has_heard(progress));

@@ -1,8 +1,9 @@
 //! Lets a leader send a new replica a snapshot although its log still has the entries. The replica
 //! may run a different build, which could give old commands different results (rule 249).
 //!
-//! A follower's *replay floor* is the last entry that it should not apply itself. The leader treats the entries through it as
-//! purged. That is only a preference: if the snapshot keeps failing, the follower gets the entries.
+//! A follower's *replay floor* is the last entry that it should not apply itself. The leader treats
+//! the entries through it as purged. That is only a preference: if the snapshot keeps failing, the
+//! follower gets the entries.
 
 use crate::consensus::Raft;
 use crate::consensus::state::NodeState;

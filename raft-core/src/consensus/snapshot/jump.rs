@@ -34,7 +34,8 @@ impl Raft {
     pub(crate) fn close_jump(&mut self, jump: Jump, applied: LogIndex, out: &mut Effects) {
         let state = &mut self.state;
         if applied != jump.landing.id.index {
-            // The backup is incomplete. Every member finds that, so the log continues after the entry.
+            // The backup is incomplete. Every member finds that, so the log continues after the
+            // entry.
             if let Role::Leader(leader) = &mut self.role {
                 leader.stop_awaiting_landing(state, out);
             }
@@ -104,15 +105,17 @@ impl NodeState {
         at <= self.committed && theirs.index >= landing.id.index
     }
 
-    /// Whether a leader that has not landed may have `theirs` after a jump that this node has applied. Neither a
-    /// bootstrap nor a recovery leaves a jump open, so the landing has a later term than those.
+    /// Whether a leader that has not landed may have `theirs` after a jump that this node has
+    /// applied. Neither a bootstrap nor a recovery leaves a jump open, so the landing has a later
+    /// term than those.
     pub(crate) fn may_be_void(&self, theirs: LogId) -> bool {
         let base = self.log.base().id;
         let first_term = self.epoch.first_term().max(Term::ZERO.next());
         base.is_far_ahead_of(theirs) && base.term > first_term
     }
 
-    /// No void entry changes the membership or the command version, so those of the log are those of the snapshot.
+    /// No void entry changes the membership or the command version, so those of the log are those
+    /// of the snapshot.
     fn land(&mut self, landing: ChainLink) {
         self.continue_after(landing, self.log.last_time(), self.log.command_version());
         self.memberships.forget_before(landing.id.index);

@@ -1,7 +1,7 @@
 //! Decides when to take a snapshot, and which part of the log to purge after it (thesis §5.1).
 //!
-//! If the newest snapshot cannot be read when a follower needs it, the node takes another one. Meanwhile it
-//! leaves the leadership to others (rule 67).
+//! If the newest snapshot cannot be read when a follower needs it, the node takes another one.
+//! Meanwhile it leaves the leadership to others (rule 67).
 
 mod jump;
 pub(super) mod restore;
@@ -38,7 +38,8 @@ impl Compaction {
 }
 
 impl NodeState {
-    /// Requests a snapshot if enough was applied since the last one, in entries or in bytes, or if the disk needs one.
+    /// Requests a snapshot if enough was applied since the last one, in entries or in bytes, or if
+    /// the disk needs one.
     pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
         let last = self.snapshot_end().max(self.compaction.failed_at);
         let entries = self.apply.applied.distance_from(last);
@@ -69,7 +70,8 @@ impl NodeState {
         }
     }
 
-    /// Requests a snapshot, unless one is being taken or restored, or the state machine can take none.
+    /// Requests a snapshot, unless one is being taken or restored, or the state machine can take
+    /// none.
     pub(super) fn ask_for_snapshot(&mut self, out: &mut Effects) {
         if self.compaction.is_taking || self.apply.is_restoring() || self.apply.is_outdated() {
             return;
@@ -79,8 +81,8 @@ impl NodeState {
         out.push(Effect::TakeSnapshot);
     }
 
-    /// Starts the timer for the next snapshot, if an entry was applied that no snapshot contains, and the
-    /// timer is not running yet.
+    /// Starts the timer for the next snapshot, if an entry was applied that no snapshot contains,
+    /// and the timer is not running yet.
     pub(super) fn await_snapshot(&mut self) {
         let Some(interval) = self.config.snapshot_interval else {
             return;
@@ -97,7 +99,8 @@ impl NodeState {
         newest.map_or(LogIndex::ZERO, |last| last.index)
     }
 
-    /// The last index of the oldest snapshot that the node can start from. It is useless without the log after it.
+    /// The last index of the oldest snapshot that the node can start from. It is useless without
+    /// the log after it.
     ///
     /// With sessions, the empty state counts as the snapshot before the first one. Otherwise the
     /// first snapshot would cut off every subscriber that is behind it, although the log keeps the
@@ -112,9 +115,10 @@ impl NodeState {
         previous.map_or(self.snapshot_end(), |last| last.index)
     }
 
-    /// A snapshot is durable, so the log that it replaces is purged. Three parts of that log stay: a limited
-    /// number of the newest entries, so that a follower that lags a little needs no snapshot; the entries after
-    /// `needed_after`, for followers that are catching up (rule 106); and those after the fallback snapshot.
+    /// A snapshot is durable, so the log that it replaces is purged. Three parts of that log stay:
+    /// a limited number of the newest entries, so that a follower that lags a little needs no
+    /// snapshot; the entries after `needed_after`, for followers that are catching up (rule 106);
+    /// and those after the fallback snapshot.
     pub(super) fn on_snapshot_taken(
         &mut self,
         meta: &SnapshotMeta,
@@ -145,8 +149,9 @@ impl NodeState {
         }
 
         if newest.is_some_and(|newest| newest.index >= meta.id().index) {
-            // The snapshot is not newer than the known one: another was received meanwhile, or nothing was
-            // applied since. There may still be entries to purge that were kept for followers.
+            // The snapshot is not newer than the known one: another was received meanwhile, or
+            // nothing was applied since. There may still be entries to purge that were kept for
+            // followers.
             return self.purge_unneeded(needed_after);
         }
 
@@ -169,8 +174,8 @@ impl NodeState {
         self.purge_unneeded(needed_after.max(needed_at_most));
     }
 
-    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk and a full log
-    /// of a host keep no other entries of that part.
+    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A
+    /// full disk and a full log of a host keep no other entries of that part.
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
         self.purge(self.replaced_end().min(needed_after));
     }
@@ -192,8 +197,8 @@ impl NodeState {
         }
     }
 
-    /// Called when the node starts. Entries that were applied before the start count for the next snapshot
-    /// too. Otherwise a node that restarts again and again would never take one.
+    /// Called when the node starts. Entries that were applied before the start count for the next
+    /// snapshot too. Otherwise a node that restarts again and again would never take one.
     pub(super) fn begin_compaction(&mut self) {
         self.count_bytes_since_snapshot();
         self.await_snapshot();
@@ -214,7 +219,8 @@ impl NodeState {
         }
     }
 
-    /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time, or soon on a full disk.
+    /// No snapshot could be taken. Tries again after the usual number of entries, or the usual
+    /// time, or soon on a full disk.
     pub(super) fn on_snapshot_not_taken(&mut self) {
         self.compaction.is_taking = false;
         self.compaction.cost.forget();
@@ -243,8 +249,8 @@ impl NodeState {
     }
 }
 
-/// A node with an unreadable snapshot does not campaign until it has taken another one, but at most for this
-/// number of election timeouts, because it may be the only node that can lead.
+/// A node with an unreadable snapshot does not campaign until it has taken another one, but at most
+/// for this number of election timeouts, because it may be the only node that can lead.
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 
 impl Raft {
@@ -268,9 +274,9 @@ impl Raft {
 }
 
 impl Leader {
-    /// A follower needs a snapshot that cannot be read here. Another voter may have it, so the leadership
-    /// is transferred to the best one that keeps up. If there is none, no node could do better, and this
-    /// one continues with the snapshot that is being taken.
+    /// A follower needs a snapshot that cannot be read here. Another voter may have it, so the
+    /// leadership is transferred to the best one that keeps up. If there is none, no node could do
+    /// better, and this one continues with the snapshot that is being taken.
     fn on_snapshot_unreadable(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
         // No stream may have begun, so no report of its end is awaited.
         self.snapshots.forget(to);

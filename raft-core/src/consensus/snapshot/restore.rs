@@ -11,9 +11,9 @@
 //!      no snapshot may end from here on until before the end
 //! ```
 //!
-//! If a snapshot ended between begin and end, the first chunks could be purged. A member that starts from
-//! that snapshot could then not restore the backup. Only a placeholder may end there, because its node has the
-//! chunks elsewhere (`replica/workers/spooling.rs`).
+//! If a snapshot ended between begin and end, the first chunks could be purged. A member that
+//! starts from that snapshot could then not restore the backup. Only a placeholder may end there,
+//! because its node has the chunks elsewhere (`replica/workers/spooling.rs`).
 
 use bytes::Bytes;
 
@@ -40,7 +40,8 @@ pub enum Gathered {
     Part,
     /// The entry ends a restore, and the log holds the whole backup.
     Whole(Backup),
-    /// The entry belongs to a restore that is over, or ends one that is incomplete, for this reason.
+    /// The entry belongs to a restore that is over, or ends one that is incomplete, for this
+    /// reason.
     Incomplete(&'static str),
 }
 

@@ -32,7 +32,8 @@ impl NodeState {
         self.disk_is_full || free.is_some_and(|free| free < needed())
     }
 
-    /// While room is short: returns whether to take a snapshot now, or else plans the retry of a failed one.
+    /// While room is short: returns whether to take a snapshot now, or else plans the retry of a
+    /// failed one.
     #[cold]
     pub(super) fn plan_room(&mut self) -> bool {
         let room = self.compaction.cost.room;
@@ -43,7 +44,8 @@ impl NodeState {
             return self.would_gain_room(self.apply.bytes_since_snapshot);
         };
 
-        // An attempt that does not fit rejects writes while it lasts, so it is repeated only if they are rejected anyway.
+        // An attempt that does not fit rejects writes while it lasts, so it is repeated only if
+        // they are rejected anyway.
         let logged = || {
             self.log
                 .bytes_between(self.snapshot_end(), self.apply.applied)

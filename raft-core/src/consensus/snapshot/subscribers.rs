@@ -20,7 +20,8 @@ use crate::consensus::stored_state::Recovery;
 use crate::id::{LogId, LogIndex};
 
 impl NodeState {
-    /// Whether the previous snapshot, or without one the empty state, outlasts a snapshot that ends at `end`.
+    /// Whether the previous snapshot, or without one the empty state, outlasts a snapshot that ends
+    /// at `end`.
     pub(super) fn keeps_previous(&self, end: LogIndex) -> bool {
         let (compaction, config) = (&self.compaction, &self.config);
         let previous = compaction.previous.unwrap_or_default().index;
@@ -51,7 +52,8 @@ impl NodeState {
 }
 
 impl Raft {
-    /// The snapshot that must stay for subscribers when the newest one ends at `newest`, although there may be later ones.
+    /// The snapshot that must stay for subscribers when the newest one ends at `newest`, although
+    /// there may be later ones.
     pub(crate) fn spared_snapshot(&self, newest: LogIndex) -> Option<LogIndex> {
         let previous = self.state.compaction.previous?;
         self.state.keeps_previous(newest).then_some(previous.index)
@@ -64,8 +66,8 @@ impl Raft {
 }
 
 impl Recovery {
-    /// The oldest stored snapshot before the node's own from which a subscription can reach the log's end. `None` if there is
-    /// none, or if a subscription can begin with the empty state.
+    /// The oldest stored snapshot before the node's own from which a subscription can reach the
+    /// log's end. `None` if there is none, or if a subscription can begin with the empty state.
     pub(super) fn oldest_replay_start(&self) -> Option<LogId> {
         let own = self.snapshot.as_ref()?.id().index;
         let first = self.log.base().id.index.max(self.restored_at);

@@ -15,7 +15,8 @@ pub(crate) struct AppendTimes {
     opened: Timestamp,
     /// The time of the last append.
     latest: Timestamp,
-    /// The oldest first. `None` while every member keeps up, so that an idle group has no memory for them.
+    /// The oldest first. `None` while every member keeps up, so that an idle group has no memory
+    /// for them.
     #[expect(clippy::box_collection, reason = "most leaders have none")]
     marks: Option<Box<VecDeque<TimeMark>>>,
 }

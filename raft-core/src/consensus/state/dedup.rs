@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 
-/// A set of numbers that mostly follow each other. It stores them as ranges, so it takes little memory for
-/// any count.
+/// A set of numbers that mostly follow each other. It stores them as ranges, so it takes little
+/// memory for any count.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Seen {
     /// The first number of each range, with the number after its last.
     runs: BTreeMap<u64, u64>,
 }
 
-/// If there are more ranges than this, two neighbouring ones are joined. The numbers between them then
-/// count as seen.
+/// If there are more ranges than this, two neighbouring ones are joined. The numbers between them
+/// then count as seen.
 const RUNS_MAX: usize = 256;
-/// Each series begins at a random number, so two numbers that are further apart than this belong to different ones.
+/// Each series begins at a random number, so two numbers that are further apart than this belong to
+/// different ones.
 const SERIES_SPAN: u64 = 1 << 32;
 
 impl Seen {

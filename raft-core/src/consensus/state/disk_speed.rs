@@ -1,4 +1,5 @@
-//! Measures whether a node's disk is steadily slower than those of the other voters. The rules are in `slow_disk`.
+//! Measures whether a node's disk is steadily slower than those of the other voters. The rules are
+//! in `slow_disk`.
 //!
 //! Safety depends on none of this, so the model check ignores it.
 
@@ -8,7 +9,8 @@ use std::time::Duration;
 use crate::id::{LogIndex, NodeId};
 use crate::time::Timestamp;
 
-/// A write is slow if the leader's disk takes this many times as long as a quorum of followers, with their round trips.
+/// A write is slow if the leader's disk takes this many times as long as a quorum of followers,
+/// with their round trips.
 const SLOW_FACTOR: u32 = 4;
 /// A smaller difference is not worth a change of the leader.
 const SLOW_DIFFERENCE_MIN: Duration = Duration::from_millis(10);
@@ -80,7 +82,8 @@ impl DiskRace {
         });
     }
 
-    /// The log is committed through `index`. `holders` lists the followers that have an entry, and is rarely called.
+    /// The log is committed through `index`. `holders` lists the followers that have an entry, and
+    /// is rarely called.
     #[inline]
     pub(crate) fn note_commit(
         &mut self,
@@ -165,7 +168,8 @@ impl Hash for SlowHistory {
 mod tests {
     use super::*;
 
-    /// Whether a leader is steadily slow after these writes. Each has the milliseconds of the followers, and of the leader.
+    /// Whether a leader is steadily slow after these writes. Each has the milliseconds of the
+    /// followers, and of the leader.
     fn is_slow(writes: &[(u64, u64)]) -> bool {
         let mut race = DiskRace::default();
         for (number, (others, own)) in (1..).zip(writes) {

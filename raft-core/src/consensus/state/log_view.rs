@@ -8,8 +8,8 @@ use crate::entry::{Batches, Entries, Entry, OutlinedEntry};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::time::ClusterTime;
 
-/// The log in memory. It has the term, checksum and size of every entry that is not purged, which takes eight
-/// bytes for each, and the complete newest entries, up to a number of bytes.
+/// The log in memory. It has the term, checksum and size of every entry that is not purged, which
+/// takes eight bytes for each, and the complete newest entries, up to a number of bytes.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LogView {
     /// The last purged entry. The log begins after it.
@@ -24,7 +24,8 @@ pub(crate) struct LogView {
     versions: VecDeque<(LogIndex, u16)>,
     /// The first index of each term, after `base`.
     terms: VecDeque<(LogIndex, Term)>,
-    /// The first index in the last of `terms`; zero if there is none. Nearly every lookup is in that term.
+    /// The first index in the last of `terms`; zero if there is none. Nearly every lookup is in
+    /// that term.
     last_term_start: LogIndex,
     /// Each entry after `base`.
     outlines: VecDeque<Outline>,
@@ -95,8 +96,8 @@ impl LogView {
         self.base_version = version;
     }
 
-    /// The index through which this log is on disk. Entries that replace others count only when they are
-    /// durable themselves.
+    /// The index through which this log is on disk. Entries that replace others count only when
+    /// they are durable themselves.
     pub(crate) fn durable(&self) -> LogIndex {
         self.durable
     }
@@ -111,7 +112,8 @@ impl LogView {
         self.evict();
     }
 
-    /// The term of the entry at `index`, including the base. `None` if it was purged or does not exist yet.
+    /// The term of the entry at `index`, including the base. `None` if it was purged or does not
+    /// exist yet.
     pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.base.id.index {
             return Some(self.base.id.term);
@@ -150,13 +152,13 @@ impl LogView {
         })
     }
 
-    /// The last entry at which this log may agree with another log that has an entry of `term` at `index`:
-    /// the last one at or before `index` whose term is at most `term` (thesis §3.5, the faster search). If
-    /// there is none, the last purged entry, because it is committed.
+    /// The last entry at which this log may agree with another log that has an entry of `term` at
+    /// `index`: the last one at or before `index` whose term is at most `term` (thesis §3.5, the
+    /// faster search). If there is none, the last purged entry, because it is committed.
     pub(crate) fn agreement_hint(&self, index: LogIndex, term: Term) -> LogId {
         let index = index.min(self.last.id.index);
-        // `terms` has a run of entries for each term. Counts the runs that begin at or before `index`, and
-        // those of them whose term is at most `term`.
+        // `terms` has a run of entries for each term. Counts the runs that begin at or before
+        // `index`, and those of them whose term is at most `term`.
         let begun = self.terms.partition_point(|(first, _)| *first <= index);
         let old_enough = self
             .terms
@@ -183,7 +185,8 @@ impl LogView {
         self.newest.push(entries);
     }
 
-    /// Adds durable entries of the last entry's term at the end of a durable log, without their content.
+    /// Adds durable entries of the last entry's term at the end of a durable log, without their
+    /// content.
     pub(crate) fn append_outlined(&mut self, entries: &[OutlinedEntry]) {
         let Some(last) = entries.last() else { return };
         let outlines = entries.iter().map(|entry| Outline {
@@ -287,8 +290,8 @@ impl LogView {
             .map_or(LogIndex::ZERO, |(first, _)| *first)
     }
 
-    /// Removes all entries. The log continues after `base`, the last entry of a received snapshot. Nothing of
-    /// it is durable until the purge of the stored log is.
+    /// Removes all entries. The log continues after `base`, the last entry of a received snapshot.
+    /// Nothing of it is durable until the purge of the stored log is.
     pub(crate) fn reset(&mut self, base: ChainLink, time: ClusterTime) {
         let time = self.last_time.max(time);
         *self = Self::new(base, time, self.newest_bytes_max);
@@ -300,8 +303,8 @@ impl LogView {
         self.newest.first().is_some_and(|first| first <= index) && index <= self.last.id.index
     }
 
-    /// The entries of `range` that are in memory, from its start on: as many as fit into `bytes_max`, and
-    /// at least one if the first is in memory.
+    /// The entries of `range` that are in memory, from its start on: as many as fit into
+    /// `bytes_max`, and at least one if the first is in memory.
     pub(crate) fn cached(&self, range: &IndexRange, bytes_max: usize) -> Entries {
         self.newest.read(range, bytes_max)
     }
@@ -319,9 +322,9 @@ impl LogView {
         outlines.copied().map(Outline::bytes).sum()
     }
 
-    /// The index through which the log can be purged after a snapshot that ends with `end`, so that the
-    /// newest of the entries through `end` stay: as many as possible, but at most `entries_max` entries and
-    /// `bytes_max` bytes.
+    /// The index through which the log can be purged after a snapshot that ends with `end`, so that
+    /// the newest of the entries through `end` stay: as many as possible, but at most `entries_max`
+    /// entries and `bytes_max` bytes.
     pub(crate) fn purge_end(&self, end: LogIndex, entries_max: u64, bytes_max: u64) -> LogIndex {
         let covered = self.offset(end).min(self.outlines.len());
         let mut bytes = 0;
@@ -349,8 +352,8 @@ impl LogView {
         self.evict();
     }
 
-    /// Removes the oldest entries over the limit from memory. Entries that are not on disk stay, because
-    /// they could not be read back.
+    /// Removes the oldest entries over the limit from memory. Entries that are not on disk stay,
+    /// because they could not be read back.
     fn evict(&mut self) {
         self.newest.shrink(self.newest_bytes_max, self.durable);
     }

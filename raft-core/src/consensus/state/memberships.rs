@@ -1,11 +1,13 @@
-//! The memberships in the log. The newest one is in force, whether it is committed or not (thesis §4.1).
+//! The memberships in the log. The newest one is in force, whether it is committed or not
+//! (thesis §4.1).
 
 use std::sync::{Arc, LazyLock};
 
 use crate::id::{FoundingId, Incarnation, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
 
-/// The memberships in the log. If the entry of the newest one is truncated, the one before is in force again.
+/// The memberships in the log. If the entry of the newest one is truncated, the one before is in
+/// force again.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Memberships {
     /// The memberships with their entries, the oldest first.
@@ -15,8 +17,8 @@ pub(crate) struct Memberships {
     in_force: InForce,
 }
 
-/// The newest membership, with the facts that every input needs of it. They are looked up only when it changes: on a host with
-/// many groups, each lookup would miss the cache several times.
+/// The newest membership, with the facts that every input needs of it. They are looked up only when
+/// it changes: on a host with many groups, each lookup would miss the cache several times.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InForce {
     at: LogId,
@@ -71,8 +73,8 @@ impl Memberships {
         self.in_force.is_being_destroyed
     }
 
-    /// The last committed membership and all later ones. A node that loses its vote by a later one may still
-    /// be needed to commit that one (thesis figure 4.6).
+    /// The last committed membership and all later ones. A node that loses its vote by a later one
+    /// may still be needed to commit that one (thesis figure 4.6).
     pub(crate) fn since(&self, committed: LogIndex) -> impl Iterator<Item = &Membership> {
         let last_committed = self
             .history
@@ -100,8 +102,8 @@ impl Memberships {
         self.note_change();
     }
 
-    /// The entry at `from` and all later ones were removed. Returns whether another membership is in force
-    /// now.
+    /// The entry at `from` and all later ones were removed. Returns whether another membership is
+    /// in force now.
     pub(crate) fn truncate(&mut self, from: LogIndex) -> bool {
         let before = self.history.len();
         self.history.retain(|(at, _)| at.index < from);
@@ -109,7 +111,8 @@ impl Memberships {
         self.history.len() != before
     }
 
-    /// The log was purged through `index`, or is committed through it. Forgets the memberships before the one that was in force there.
+    /// The log was purged through `index`, or is committed through it. Forgets the memberships
+    /// before the one that was in force there.
     pub(crate) fn forget_before(&mut self, index: LogIndex) {
         let in_force = self.history.partition_point(|(at, _)| at.index <= index);
         self.history.drain(..in_force.saturating_sub(1));

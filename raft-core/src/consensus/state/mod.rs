@@ -58,9 +58,11 @@ pub(crate) struct NodeState {
     /// The version that each member has last announced, if a service remembers that (`admission`).
     pub(crate) last_versions: Option<Arc<BTreeMap<NodeId, u16>>>,
 
-    /// The current term and the vote. They are on disk before a message that depends on them is sent.
+    /// The current term and the vote. They are on disk before a message that depends on them is
+    /// sent.
     pub(crate) hard_state: HardState,
-    /// The terms and checksums of the whole log, and the newest entries. The log store has all entries.
+    /// The terms and checksums of the whole log, and the newest entries. The log store has all
+    /// entries.
     pub(crate) log: LogView,
     /// The memberships in the log (thesis §4.1).
     pub(crate) memberships: Memberships,
@@ -86,26 +88,29 @@ pub(crate) struct NodeState {
     pub(crate) timers: Timers,
     /// The reason why the last known leader was lost.
     pub(crate) lost_leader: LostLeader,
-    /// The only node that this one may vote for, and the end of that promise, if the group reads by lease.
+    /// The only node that this one may vote for, and the end of that promise, if the group reads by
+    /// lease.
     pub(crate) promise: Option<(NodeId, Timestamp)>,
-    /// Until this time a promise from before the start may bind this node, to a leader that it does not know.
+    /// Until this time a promise from before the start may bind this node, to a leader that it does
+    /// not know.
     pub(crate) former_promise: Timestamp,
     /// The transfer of leadership that this node has begun, until it ends.
     pub(crate) transfer: Option<Transfer>,
     /// How long this node has let nodes of higher priority campaign first.
     pub(crate) backoff: PriorityBackoff,
-    /// The nodes that did not take over after a transfer of leadership, or that fell silent as leaders.
+    /// The nodes that did not take over after a transfer of leadership, or that fell silent as
+    /// leaders.
     pub(crate) failures: BTreeMap<NodeId, Failures>,
     /// The leaderships that this node has given up for its slow disk (`slow_disk`).
     pub(crate) slow_history: SlowHistory,
     /// The reason why no leader was elected when this node last campaigned.
     pub(crate) obstacle: Option<Obstacle>,
 
-    /// The member that has data of the group, and the time at which it was last heard. `None` when this
-    /// node has data itself.
+    /// The member that has data of the group, and the time at which it was last heard. `None` when
+    /// this node has data itself.
     pub(crate) group_heard: Option<(NodeId, Timestamp)>,
-    /// Whether this node has let one election timeout pass since its start to hear members of an existing
-    /// group.
+    /// Whether this node has let one election timeout pass since its start to hear members of an
+    /// existing group.
     pub(crate) has_listened: bool,
     /// The ID of the request by which this node asks the other initial members for their terms
     /// (`bootstrap`).
@@ -165,8 +170,8 @@ pub(crate) struct ApplyQueue {
     pub(crate) handed: LogIndex,
     /// The index through which the state machine has applied entries.
     pub(crate) applied: LogIndex,
-    /// The batches that the state machine was given and has not applied: the last index and the bytes of
-    /// each.
+    /// The batches that the state machine was given and has not applied: the last index and the
+    /// bytes of each.
     pub(crate) outstanding: ShortQueue<(LogIndex, usize)>,
     /// The size of all those batches, in bytes.
     pub(crate) outstanding_bytes: usize,
@@ -176,8 +181,8 @@ pub(crate) struct ApplyQueue {
     pub(crate) restoring: Option<LogIndex>,
     /// The bytes applied since the last snapshot.
     pub(crate) bytes_since_snapshot: u64,
-    /// Set while the state machine is behind: a commit index that it has not reached, and the time at which
-    /// that index was noted.
+    /// Set while the state machine is behind: a commit index that it has not reached, and the time
+    /// at which that index was noted.
     pub(crate) behind: Option<(Timestamp, LogIndex)>,
     /// `None` once the state machine has caught up.
     pub(crate) backlog: Unhashed<Option<Box<Backlog>>>,
@@ -187,7 +192,8 @@ pub(crate) struct ApplyQueue {
 /// The progress of a state machine that catches up (`backlog`).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backlog {
-    /// The start and the last index of the current round. `None` until the group's commit index is known.
+    /// The start and the last index of the current round. `None` until the group's commit index is
+    /// known.
     pub(crate) round: Option<(Timestamp, LogIndex)>,
     /// The duration of the round before it.
     pub(crate) last_round: Option<Duration>,
@@ -203,17 +209,21 @@ pub(crate) enum Integrity {
     Intact,
     /// A check has failed. It may fail on every member, so the state is still used.
     InDoubt,
-    /// The state machine lacks the state at the applied index. It gets no entries until it has restored a snapshot.
+    /// The state machine lacks the state at the applied index. It gets no entries until it has
+    /// restored a snapshot.
     Missing,
-    /// The program cannot understand an entry. Its state machine gets no further work until the process ends.
+    /// The program cannot understand an entry. Its state machine gets no further work until the
+    /// process ends.
     Outdated,
     /// The state machine has a database, and no state of this group yet. It gets no entries until
     /// it has restored a snapshot, or its database was adopted. That is not a fault: it counts as a
     /// backlog.
     New,
-    /// The state differs from that of other members, and gets no entries while it is replaced. That counts as a backlog too.
+    /// The state differs from that of other members, and gets no entries while it is replaced. That
+    /// counts as a backlog too.
     Healing {
-        /// Whether a copy of it is durable. Only then may a snapshot from within the log replace it.
+        /// Whether a copy of it is durable. Only then may a snapshot from within the log replace
+        /// it.
         has_copy: bool,
     },
 }
@@ -226,26 +236,28 @@ pub(crate) struct Compaction {
     /// The size of that snapshot, in bytes.
     pub(crate) snapshot_bytes: u64,
     pub(crate) cost: SnapshotCost,
-    /// The last entry of the stored snapshot before it. The node falls back to that one if the newest is corrupt.
+    /// The last entry of the stored snapshot before it. The node falls back to that one if the
+    /// newest is corrupt.
     pub(crate) previous: Option<LogId>,
     /// The last known end of a restore, or zero. No subscription replays a session table across it.
     pub(crate) restored_at: LogIndex,
-    /// Whether subscriptions must begin at a snapshot, or at the start of the log, to replay a session table.
+    /// Whether subscriptions must begin at a snapshot, or at the start of the log, to replay a
+    /// session table.
     pub(crate) has_sessions: bool,
     /// Whether a snapshot is being taken.
     pub(crate) is_taking: bool,
     /// The index through which the log can be purged as soon as no follower needs the entries.
     pub(crate) purge_through: LogIndex,
-    /// The applied index when an attempt to take a snapshot last failed. The entries up to it do not ask for
-    /// another attempt.
+    /// The applied index when an attempt to take a snapshot last failed. The entries up to it do
+    /// not ask for another attempt.
     pub(crate) failed_at: LogIndex,
-    /// Until this time the node does not campaign, because its newest snapshot cannot be read and a new one
-    /// is being taken.
+    /// Until this time the node does not campaign, because its newest snapshot cannot be read and a
+    /// new one is being taken.
     pub(crate) no_campaign_until: Timestamp,
 }
 
-/// The messages by which this node has forwarded commands to a leader, and those that it has received as a
-/// leader (`forward`).
+/// The messages by which this node has forwarded commands to a leader, and those that it has
+/// received as a leader (`forward`).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Forwards {
     /// The number of the next message with commands.
@@ -254,14 +266,15 @@ pub(crate) struct Forwards {
     pub(crate) waiting: BTreeMap<ForwardId, SentForward>,
     /// The size of the commands in those messages, in bytes.
     pub(crate) waiting_bytes: usize,
-    /// The messages whose commands the leader has appended, and that may not be committed yet, the oldest first (`lag`).
+    /// The messages whose commands the leader has appended, and that may not be committed yet, the
+    /// oldest first (`lag`).
     pub(crate) placed: Unhashed<ShortQueue<PlacedForward>>,
     /// The messages that were given up since the last answer (`lag`).
     pub(crate) unanswered: Unhashed<Option<Box<UnansweredForwards>>>,
     /// The last term that this node has led.
     pub(crate) led: Term,
-    /// The numbers of the messages with commands that this node has received in that term, by sender. A
-    /// repeated message is ignored.
+    /// The numbers of the messages with commands that this node has received in that term, by
+    /// sender. A repeated message is ignored.
     pub(crate) taken: BTreeMap<NodeId, Seen>,
 }
 
@@ -302,8 +315,8 @@ pub(crate) struct PlacedForward {
     pub(crate) since: Timestamp,
 }
 
-/// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are in
-/// `UnconfirmedReads`.
+/// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are
+/// in `UnconfirmedReads`.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
     /// Confirmed reads that wait until the state machine has applied this index.
@@ -314,8 +327,8 @@ pub(crate) struct Reads {
     pub(crate) next_request: ReadId,
     /// The number of waiting reads, in every stage.
     pub(crate) count: usize,
-    /// This node has applied everything that was committed at this time on any node. `None` until that is
-    /// known for some time.
+    /// This node has applied everything that was committed at this time on any node. `None` until
+    /// that is known for some time.
     pub(crate) complete_as_of: Option<Timestamp>,
 }
 
@@ -326,7 +339,8 @@ pub(crate) struct ReadBatch {
     pub(crate) freshness: Freshness,
     /// The time of the request.
     pub(crate) requested_at: Timestamp,
-    /// The time at which they began to wait for the leader's answer, or, after it, for the state machine.
+    /// The time at which they began to wait for the leader's answer, or, after it, for the state
+    /// machine.
     pub(crate) stage_since: Timestamp,
 }
 
@@ -336,8 +350,8 @@ pub(crate) enum Freshness {
     Linearizable,
     /// Linearizable. A leader with a lease confirms it without a round of heartbeats.
     Lease,
-    /// Linearizable, and the last applied entry has at most this age, because the read returns the time of
-    /// that entry too.
+    /// Linearizable, and the last applied entry has at most this age, because the read returns the
+    /// time of that entry too.
     Timed(Duration),
     /// Sees everything that was committed this long ago.
     Bounded(Duration),
@@ -347,8 +361,8 @@ pub(crate) enum Freshness {
 
 /// The reason why the last known leader was lost, and the time (`lost_leader`).
 ///
-/// It is for reports, and for the preference among leaders (`priority`). Safety does not depend on it, so
-/// states that differ only in it have the same hash, and the model check visits one of them.
+/// It is for reports, and for the preference among leaders (`priority`). Safety does not depend on
+/// it, so states that differ only in it have the same hash, and the model check visits one of them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LostLeader {
     pub(crate) reason: LeadershipReason,
@@ -368,8 +382,8 @@ pub(crate) struct PriorityBackoff {
     pub(crate) lost: Option<NodeId>,
 }
 
-/// How often a node has failed in a row: it did not take over after a transfer of leadership, or fell silent
-/// as a leader (`priority`).
+/// How often a node has failed in a row: it did not take over after a transfer of leadership, or
+/// fell silent as a leader (`priority`).
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Failures {
     pub(crate) count: u32,
@@ -377,8 +391,8 @@ pub(crate) struct Failures {
     pub(crate) until: Timestamp,
 }
 
-/// A transfer of leadership (`transfer`). It is part of the state of every role, because the old leader
-/// becomes a follower before it knows whether the target has taken over.
+/// A transfer of leadership (`transfer`). It is part of the state of every role, because the old
+/// leader becomes a follower before it knows whether the target has taken over.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
@@ -388,8 +402,8 @@ pub(crate) struct Transfer {
 /// The stage of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TransferStage {
-    /// The target gets the entries through this index, which was the end of the log when the transfer began.
-    /// The leader accepts proposals.
+    /// The target gets the entries through this index, which was the end of the log when the
+    /// transfer began. The leader accepts proposals.
     CatchingUp(LogIndex),
     /// The target asks the other voters whether they would follow it. The leader accepts proposals.
     Asking,
@@ -409,9 +423,9 @@ pub(crate) struct Repair {
     pub(crate) is_announced: bool,
     /// Whether this node has everything that was committed when the leader last reported it.
     pub(crate) has_all: bool,
-    /// Whether the repair is suspended, because the node has all data and is not a voter in the membership
-    /// that it knows. That membership may be old, so the node keeps the record of its former incarnations,
-    /// and the repair continues if one of them turns out to have a vote.
+    /// Whether the repair is suspended, because the node has all data and is not a voter in the
+    /// membership that it knows. That membership may be old, so the node keeps the record of its
+    /// former incarnations, and the repair continues if one of them turns out to have a vote.
     pub(crate) is_suspended: bool,
 }
 
@@ -424,7 +438,8 @@ pub(crate) struct Hosting {
     pub(crate) is_disk_stalled: bool,
     /// Whether this node takes over no leadership by a transfer.
     pub(crate) is_draining: bool,
-    /// Whether the host shuts down, so that a leadership would only cost the group a further election.
+    /// Whether the host shuts down, so that a leadership would only cost the group a further
+    /// election.
     pub(crate) is_stopping: bool,
     /// How much longer a leader waits for replies, because messages queue up between the hosts.
     pub(crate) allowance: Duration,

@@ -1,7 +1,8 @@
 //! Keeps back the messages that must not be sent before a write is durable (rules 1 and 2).
 //!
-//! A step stages its changes of the disk, and they become one write. The writes form one ordered stream. A
-//! message that depends on the disk is deferred until the last write before it is durable.
+//! A step stages its changes of the disk, and they become one write. The writes form one ordered
+//! stream. A message that depends on the disk is deferred until the last write before it is
+//! durable.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -37,9 +38,9 @@ pub(crate) struct Pending {
 struct Issued {
     sequence: Sequence,
     at: Timestamp,
-    /// The index through which the log on disk equals the log in memory when this write is durable. `None` if
-    /// the write does not change the log. A later truncation lowers it, because the entries that it removes
-    /// are no longer in the log in memory (rule 43).
+    /// The index through which the log on disk equals the log in memory when this write is durable.
+    /// `None` if the write does not change the log. A later truncation lowers it, because the
+    /// entries that it removes are no longer in the log in memory (rule 43).
     log_end: Option<LogIndex>,
 }
 
@@ -61,8 +62,8 @@ pub(crate) struct Released {
     pub(crate) deferred: ShortQueue<Deferred>,
 }
 
-/// States that differ only in the number of past writes are equal, so each sequence is hashed by its distance
-/// from the newest one. The model check relies on this.
+/// States that differ only in the number of past writes are equal, so each sequence is hashed by
+/// its distance from the newest one. The model check relies on this.
 impl Hash for Pending {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self {
@@ -99,8 +100,8 @@ impl Pending {
         self.draft.hard_state = Some(hard_state);
     }
 
-    /// Stages the removal of the entry at `from` and all later ones. If writes of these entries are still on
-    /// their way to the disk, the entries do not count as durable later.
+    /// Stages the removal of the entry at `from` and all later ones. If writes of these entries are
+    /// still on their way to the disk, the entries do not count as durable later.
     pub(crate) fn stage_truncate(&mut self, from: LogIndex) {
         debug_assert!(
             self.draft.append.is_empty(),
@@ -146,8 +147,8 @@ impl Pending {
         self.draft.epoch = Some(epoch);
     }
 
-    /// Keeps `deferred` back until everything that was staged or issued so far is durable. Returns it at once
-    /// if everything is durable already.
+    /// Keeps `deferred` back until everything that was staged or issued so far is durable. Returns
+    /// it at once if everything is durable already.
     pub(crate) fn defer(&mut self, deferred: Deferred) -> Option<Deferred> {
         let sequence = if self.has_draft() {
             Sequence(self.issued.0 + 1)
@@ -259,8 +260,8 @@ impl Pending {
     }
 }
 
-/// Merges `next` into the last released message, if both acknowledge entries to the same leader in the same
-/// term. One acknowledgement covers all earlier ones. Returns whether it did.
+/// Merges `next` into the last released message, if both acknowledge entries to the same leader in
+/// the same term. One acknowledgement covers all earlier ones. Returns whether it did.
 fn merge(released: &mut ShortQueue<Deferred>, next: &Deferred) -> bool {
     let Some(Deferred::Send(last)) = released.back_mut() else {
         return false;

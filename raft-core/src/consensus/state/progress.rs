@@ -1,5 +1,5 @@
-//! A leader's knowledge of one follower, with the window of appends that it has not acknowledged. This file
-//! decides nothing: the rules are in `replication` and `incarnations`.
+//! A leader's knowledge of one follower, with the window of appends that it has not acknowledged.
+//! This file decides nothing: the rules are in `replication` and `incarnations`.
 
 use std::time::Duration;
 
@@ -12,24 +12,24 @@ use crate::time::Timestamp;
 /// One follower, as its leader sees it.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Progress {
-    /// The incarnation of the follower that the other fields describe. `None` until the follower has been
-    /// heard.
+    /// The incarnation of the follower that the other fields describe. `None` until the follower
+    /// has been heard.
     pub(crate) incarnation: Option<Incarnation>,
-    /// Only a reply to a later round of heartbeats than this proves that `incarnation` is still running.
-    /// Earlier replies may come from the time before the node was wiped or removed. Zero if any message
-    /// proves it.
+    /// Only a reply to a later round of heartbeats than this proves that `incarnation` is still
+    /// running. Earlier replies may come from the time before the node was wiped or removed. Zero
+    /// if any message proves it.
     incarnation_round: Round,
     /// Whether a message has proved that `incarnation` is running.
     pub(crate) is_alive: bool,
-    /// Whether messages of the follower are ignored until a reply to a later round than `incarnation_round`
-    /// comes.
+    /// Whether messages of the follower are ignored until a reply to a later round than
+    /// `incarnation_round` comes.
     pub(crate) awaits_reply: bool,
     /// The way in which entries are sent.
     pub(crate) state: Replication,
     /// The entries of the last probe that had any.
     probed: Option<Sent>,
-    /// The index through which the follower's log equals the leader's, durably. It never falls, unless the
-    /// follower's disk loses entries.
+    /// The index through which the follower's log equals the leader's, durably. It never falls,
+    /// unless the follower's disk loses entries.
     pub(crate) matched: LogIndex,
     /// The next entry to send.
     pub(crate) next: LogIndex,
@@ -37,37 +37,39 @@ pub(crate) struct Progress {
     pub(crate) last_contact: Timestamp,
     /// The latest round of heartbeats that the follower has answered.
     pub(crate) round: Round,
-    /// The index through which the follower has compared its log with the leader's, according to its replies
-    /// to heartbeats. The entries have arrived, but may not be on its disk yet.
+    /// The index through which the follower has compared its log with the leader's, according to
+    /// its replies to heartbeats. The entries have arrived, but may not be on its disk yet.
     pub(crate) verified: LogIndex,
     /// The commit index in the last commit notice to the follower.
     pub(crate) noticed: LogIndex,
-    /// In a host: the first round of heartbeats that told the follower that the whole log is committed, and the end of
-    /// that log. A relayed heartbeat moves only the end.
+    /// In a host: the first round of heartbeats that told the follower that the whole log is
+    /// committed, and the end of that log. A relayed heartbeat moves only the end.
     pub(crate) informed: Option<(Round, LogIndex)>,
     /// The number of regular heartbeats in a row that a host has made unnecessary (`idle`).
     pub(crate) heartbeats_withheld: u8,
-    /// The latest version of commands that the follower's state machine knows, according to its last reply to
-    /// a heartbeat. `None` before the first reply.
+    /// The latest version of commands that the follower's state machine knows, according to its
+    /// last reply to a heartbeat. `None` before the first reply.
     pub(crate) command_version: Option<u16>,
-    /// Whether the follower has a backlog, according to its last reply to a heartbeat (`backlog`). `None` before the first reply,
-    /// and if it may have restarted or got a snapshot since.
+    /// Whether the follower has a backlog, according to its last reply to a heartbeat (`backlog`).
+    /// `None` before the first reply, and if it may have restarted or got a snapshot since.
     pub(crate) has_backlog: Unhashed<Option<bool>>,
     /// The time at which entries last proved to have arrived at the follower.
     pub(crate) last_progress: Timestamp,
-    /// The time at which the follower was last asked how many of the entries in flight have arrived. `None`
-    /// if more entries have arrived since.
+    /// The time at which the follower was last asked how many of the entries in flight have
+    /// arrived. `None` if more entries have arrived since.
     pub(crate) asked_at: Option<Timestamp>,
     /// The losses of entries since entries last arrived (`lag`).
     pub(crate) losses: Unhashed<Losses>,
     /// Whether entries for the follower are being read from disk.
     pub(crate) fetching: bool,
-    /// Whether the follower is catching up by a snapshot: one was sent in this term, and the follower has not
-    /// reached the end of the log since. Meanwhile the entries that it needs are not purged.
+    /// Whether the follower is catching up by a snapshot: one was sent in this term, and the
+    /// follower has not reached the end of the log since. Meanwhile the entries that it needs are
+    /// not purged.
     catches_up: bool,
     /// The number of snapshots for the follower that have failed in a row.
     pub(crate) snapshot_failures: u32,
-    /// The largest number of bytes of a snapshot that the follower has confirmed since the last one arrived.
+    /// The largest number of bytes of a snapshot that the follower has confirmed since the last one
+    /// arrived.
     snapshot_confirmed: u64,
     /// The time from which on the next snapshot may be sent.
     snapshot_at: Timestamp,
@@ -86,18 +88,21 @@ pub(crate) struct Losses {
 /// The way in which entries are sent to a follower.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Replication {
-    /// The last common entry of the logs is unknown, so one append is sent at a time, until one is accepted.
+    /// The last common entry of the logs is unknown, so one append is sent at a time, until one is
+    /// accepted.
     Probe {
-        /// Whether a probe is on its way. The next one is sent after the reply, or with the next heartbeat.
+        /// Whether a probe is on its way. The next one is sent after the reply, or with the next
+        /// heartbeat.
         awaiting_reply: bool,
-        /// Whether the next probe carries no entries. This is so if the follower may already have the
-        /// entries, or is about to install a snapshot. On a slow link, further copies of them would queue
-        /// behind each other.
+        /// Whether the next probe carries no entries. This is so if the follower may already have
+        /// the entries, or is about to install a snapshot. On a slow link, further copies of them
+        /// would queue behind each other.
         without_entries: bool,
     },
     /// The logs agree through `matched`, so entries are sent without waiting.
     Replicate(InFlight),
-    /// The entries that the follower needs are purged. It gets a snapshot, and no entries meanwhile.
+    /// The entries that the follower needs are purged. It gets a snapshot, and no entries
+    /// meanwhile.
     Snapshot {
         /// The last entry of the snapshot. Later entries are kept until the receiver has it.
         through: LogIndex,
@@ -111,7 +116,8 @@ pub(crate) struct InFlight {
     bytes: usize,
 }
 
-/// One append in flight: its last entry, the size of its entries in bytes, and the time at which it was sent.
+/// One append in flight: its last entry, the size of its entries in bytes, and the time at which it
+/// was sent.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Sent {
     last: LogIndex,
@@ -119,8 +125,8 @@ struct Sent {
     at: Timestamp,
 }
 
-/// The pause after a failed snapshot doubles at most this often. It begins with a heartbeat interval, so with
-/// the default of 50 ms it reaches 12.8 s.
+/// The pause after a failed snapshot doubles at most this often. It begins with a heartbeat
+/// interval, so with the default of 50 ms it reaches 12.8 s.
 const SNAPSHOT_DOUBLINGS_MAX: u32 = 8;
 
 impl Progress {
@@ -147,8 +153,8 @@ impl Progress {
         }
     }
 
-    /// The same progress, for one incarnation of the follower. Only a reply to a later round than `round`
-    /// proves that this incarnation is running. If `round` is zero, any message proves it.
+    /// The same progress, for one incarnation of the follower. Only a reply to a later round than
+    /// `round` proves that this incarnation is running. If `round` is zero, any message proves it.
     pub(crate) fn of_incarnation(self, incarnation: Option<Incarnation>, round: Round) -> Self {
         Self {
             incarnation,
@@ -158,9 +164,9 @@ impl Progress {
         }
     }
 
-    /// The progress of a node that is added, and may have been a member before. If an incarnation of it is
-    /// known, its messages are ignored until it replies to a later round than `round`, because earlier ones
-    /// may still be on their way.
+    /// The progress of a node that is added, and may have been a member before. If an incarnation
+    /// of it is known, its messages are ignored until it replies to a later round than `round`,
+    /// because earlier ones may still be on their way.
     pub(crate) fn returning(self, incarnation: Option<Incarnation>, round: Round) -> Self {
         Self {
             awaits_reply: incarnation.is_some(),
@@ -179,7 +185,8 @@ impl Progress {
         round > self.incarnation_round.max(self.round)
     }
 
-    /// Whether `round` is later than all rounds that a former incarnation of the follower has answered.
+    /// Whether `round` is later than all rounds that a former incarnation of the follower has
+    /// answered.
     pub(crate) fn was_away_at(&self, round: Round) -> bool {
         round > self.incarnation_round
     }
@@ -193,8 +200,8 @@ impl Progress {
         }
     }
 
-    /// The follower has answered `round`. Returns whether this is the first proof that its incarnation is
-    /// running.
+    /// The follower has answered `round`. Returns whether this is the first proof that its
+    /// incarnation is running.
     pub(crate) fn note_round(&mut self, round: Round, now: Timestamp) -> bool {
         self.last_contact = now;
         self.round = self.round.max(round);
@@ -220,8 +227,8 @@ impl Progress {
         };
     }
 
-    /// The connection broke, so entries in flight may or may not have arrived. The next probe asks how many
-    /// have. It is sent with the next heartbeat, because there is no connection before.
+    /// The connection broke, so entries in flight may or may not have arrived. The next probe asks
+    /// how many have. It is sent with the next heartbeat, because there is no connection before.
     pub(crate) fn lose_connection(&mut self) {
         self.has_backlog.0 = None;
         if let Replication::Replicate(in_flight) = &self.state {
@@ -232,7 +239,8 @@ impl Progress {
         }
     }
 
-    /// The follower has lost acknowledged entries. Searches for the last common entry from `next` on.
+    /// The follower has lost acknowledged entries. Searches for the last common entry from `next`
+    /// on.
     pub(crate) fn forget_acknowledged(&mut self, next: LogIndex) {
         self.matched = LogIndex::ZERO;
         self.verified = LogIndex::ZERO;
@@ -252,9 +260,9 @@ impl Progress {
             Replication::Probe { .. } if self.matched < self.next.previous() => {}
             Replication::Probe { .. } => {
                 let mut in_flight = InFlight::default();
-                // The reply to a probe without entries acknowledges exactly the entry that was asked about. If more
-                // is acknowledged, that is about earlier messages, and the entries of the last probe are on their
-                // way.
+                // The reply to a probe without entries acknowledges exactly the entry that was
+                // asked about. If more is acknowledged, that is about earlier messages, and the
+                // entries of the last probe are on their way.
                 if let Some(probe) = self.probed.take()
                     && probe.last > self.matched
                     && self.matched > probed_after
@@ -285,7 +293,8 @@ impl Progress {
         self.catches_up = true;
     }
 
-    /// Ends the catching up after a snapshot if the follower stores the leader's log through `last`, its end.
+    /// Ends the catching up after a snapshot if the follower stores the leader's log through
+    /// `last`, its end.
     pub(crate) fn end_catch_up(&mut self, last: LogIndex) {
         self.catches_up &= self.matched < last;
     }
@@ -311,8 +320,9 @@ impl Progress {
         }
     }
 
-    /// Whether it is time to ask how many entries have arrived: an append has been in flight for longer
-    /// than `timeout`, without an acknowledgement since. The question is repeated after `pause`.
+    /// Whether it is time to ask how many entries have arrived: an append has been in flight for
+    /// longer than `timeout`, without an acknowledgement since. The question is repeated after
+    /// `pause`.
     pub(crate) fn is_overdue(&self, now: Timestamp, timeout: Duration, pause: Duration) -> bool {
         let Replication::Replicate(in_flight) = &self.state else {
             return false;
@@ -324,8 +334,8 @@ impl Progress {
             && self.asked_at.is_none_or(|at| now.since(at) >= pause)
     }
 
-    /// The index after which entries are kept for the follower, because it is receiving a snapshot, or is
-    /// catching up after one. `None` if nothing is kept for it.
+    /// The index after which entries are kept for the follower, because it is receiving a snapshot,
+    /// or is catching up after one. `None` if nothing is kept for it.
     pub(crate) fn needed_after(&self, is_heard: bool) -> Option<LogIndex> {
         match self.state {
             Replication::Snapshot { through } => Some(through),
@@ -340,8 +350,8 @@ impl Progress {
         now >= self.snapshot_at
     }
 
-    /// A snapshot did not arrive. The pause before the next one doubles, up to a limit, because sending it
-    /// again and again does not help if the receiver's disk is full.
+    /// A snapshot did not arrive. The pause before the next one doubles, up to a limit, because
+    /// sending it again and again does not help if the receiver's disk is full.
     pub(crate) fn snapshot_failed(&mut self, now: Timestamp, least: Duration) {
         let times = 1 << self.snapshot_failures.min(SNAPSHOT_DOUBLINGS_MAX);
         self.snapshot_failures = self.snapshot_failures.saturating_add(1);
@@ -353,9 +363,9 @@ impl Progress {
         };
     }
 
-    /// The receiver has confirmed this many bytes of a snapshot. If that is more than in any earlier attempt,
-    /// the cause of the earlier failures is gone, and the next pause is short again. A receiver with a full
-    /// disk, in contrast, stops at the same point each time.
+    /// The receiver has confirmed this many bytes of a snapshot. If that is more than in any
+    /// earlier attempt, the cause of the earlier failures is gone, and the next pause is short
+    /// again. A receiver with a full disk, in contrast, stops at the same point each time.
     pub(crate) fn snapshot_progressed(&mut self, confirmed: u64) {
         if confirmed > self.snapshot_confirmed {
             self.snapshot_confirmed = confirmed;

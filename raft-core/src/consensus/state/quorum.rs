@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use crate::id::NodeId;
 use crate::membership::Membership;
 
-/// The greatest value that a majority of the voters has reached; in a joint membership, a majority of each
-/// half (thesis §4.3).
+/// The greatest value that a majority of the voters has reached; in a joint membership, a majority
+/// of each half (thesis §4.3).
 ///
-/// For indexes, this is the index that may be committed. For rounds, it is the confirmed round; for times,
-/// the last contact with a quorum; and for `bool`, whether a majority agrees.
+/// For indexes, this is the index that may be committed. For rounds, it is the confirmed round; for
+/// times, the last contact with a quorum; and for `bool`, whether a majority agrees.
 pub(crate) fn agreed<T: Ord + Copy>(
     membership: &Membership,
     value_of: impl Fn(NodeId) -> T,
@@ -42,7 +42,8 @@ fn majority<T: Ord + Copy>(
         &mut many
     };
     values.sort_unstable_by(|a, b| b.cmp(a));
-    // Of n voters, n / 2 + 1 are a majority, and all voters before this rank have reached its value.
+    // Of n voters, n / 2 + 1 are a majority, and all voters before this rank have reached its
+    // value.
     values.get(voters.len() / 2).copied()
 }
 

@@ -30,8 +30,8 @@ pub(crate) enum Role {
 pub(crate) struct Follower {
     /// The leader of this term, if it was heard.
     pub(crate) leader: Option<NodeId>,
-    /// The time at which the leader was last heard. `None` if it was not heard, or if the connection to it
-    /// broke.
+    /// The time at which the leader was last heard. `None` if it was not heard, or if the
+    /// connection to it broke.
     pub(crate) last_contact: Option<Timestamp>,
     /// The index through which the log was found equal to the leader's. It may not be on disk yet.
     pub(crate) verified: LogIndex,
@@ -43,28 +43,30 @@ pub(crate) struct Follower {
     pub(crate) awaits_bootstrap: bool,
     /// The last acknowledged entry whose loss was reported.
     pub(crate) lost: Option<LogIndex>,
-    /// Set while the leader wants to transfer its leadership to this node: the time at which this node began
-    /// to ask the voters, and their answers.
+    /// Set while the leader wants to transfer its leadership to this node: the time at which this
+    /// node began to ask the voters, and their answers.
     pub(crate) readiness: Option<(Timestamp, Box<VoteTally>)>,
     /// Whether the host watches the leader, in place of the election timer (`hosted`).
     pub(crate) is_delegated: bool,
 }
 
-/// The answers of the voters to a candidate, a pre-candidate, or the target of a transfer. Each voter counts
-/// once.
+/// The answers of the voters to a candidate, a pre-candidate, or the target of a transfer. Each
+/// voter counts once.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct VoteTally {
     /// The nodes that have granted their vote, each with its incarnation.
     pub(crate) granted: BTreeMap<NodeId, Incarnation>,
     pub(crate) refused: BTreeSet<NodeId>,
-    /// Voters that answered, but whose answer does not count: the vote belongs to another incarnation of the
-    /// node, or the group has recorded none yet.
+    /// Voters that answered, but whose answer does not count: the vote belongs to another
+    /// incarnation of the node, or the group has recorded none yet.
     pub(crate) replaced: BTreeSet<NodeId>,
-    /// The leader that ordered this election to transfer its leadership. `None` for an ordinary election.
+    /// The leader that ordered this election to transfer its leadership. `None` for an ordinary
+    /// election.
     pub(crate) ordered_by: Option<NodeId>,
     /// For a candidate: the start of its election.
     pub(crate) began: Unhashed<Timestamp>,
-    /// For a pre-candidate: its undecided election in the current term, which votes from slow disks may still win.
+    /// For a pre-candidate: its undecided election in the current term, which votes from slow disks
+    /// may still win.
     pub(crate) candidacy: Option<Box<VoteTally>>,
     /// For a pre-candidate: whether it lets a rival go first, which has asked at the same time.
     pub(crate) yields: bool,
@@ -75,8 +77,8 @@ pub(crate) struct VoteTally {
 pub(crate) struct Leader {
     /// The term in which the leader was elected. All its entries have this term (rule 3).
     pub(crate) term: Term,
-    /// The first entry of the term. Before it is committed, the leader serves no read and changes no
-    /// membership.
+    /// The first entry of the term. Before it is committed, the leader serves no read and changes
+    /// no membership.
     pub(crate) first: LogIndex,
     /// The state of each other member, and for a while of removed ones, as far as this leader knows
     /// (`progress`).
@@ -93,8 +95,8 @@ pub(crate) struct Leader {
     pub(crate) unconfirmed_reads: UnconfirmedReads,
     /// The voters that are asked to confirm frequent reads.
     pub(crate) read_quorum: ReadQuorum,
-    /// Proposals that this node's state machine has not applied yet: the last index and the bytes of each
-    /// batch.
+    /// Proposals that this node's state machine has not applied yet: the last index and the bytes
+    /// of each batch.
     pub(crate) unapplied: ShortQueue<(LogIndex, usize)>,
     /// The size of all those batches, in bytes.
     pub(crate) unapplied_bytes: usize,
@@ -119,41 +121,47 @@ pub(crate) struct Leader {
     pub(crate) full_disks: Vec<NodeId>,
     /// The peers whose state machines are known to have halted (`departure`).
     pub(crate) halted: Vec<NodeId>,
-    /// The nodes that have forwarded proposals, each with the last entry that was made from them, and the nodes
-    /// whose reads wait for an entry. A node is told as soon as that entry is committed.
+    /// The nodes that have forwarded proposals, each with the last entry that was made from them,
+    /// and the nodes whose reads wait for an entry. A node is told as soon as that entry is
+    /// committed.
     pub(crate) commit_notices: BTreeMap<NodeId, LogIndex>,
     /// The comparison of this node's disk with those of the followers (`slow_disk`).
     pub(crate) disk_race: DiskRace,
-    /// The time that a write may wait in spite of `disk_stall_timeout`, because the quorum is slow (`slow_disk`).
+    /// The time that a write may wait in spite of `disk_stall_timeout`, because the quorum is slow
+    /// (`slow_disk`).
     pub(crate) stall_allowance: Unhashed<Duration>,
     /// The search for a voter that is preferred as leader.
     pub(crate) preferred: PreferredLeader,
-    /// The last membership for which [`Effect::MembershipSettled`](crate::consensus::Effect::MembershipSettled) was
-    /// reported.
+    /// The last membership for which
+    /// [`Effect::MembershipSettled`](crate::consensus::Effect::MembershipSettled) was reported.
     pub(crate) last_settled: LogId,
-    /// The membership in which nothing is left to do: no change is in progress, and the incarnations of all voters are
-    /// recorded. `None` if there was none yet.
+    /// The membership in which nothing is left to do: no change is in progress, and the
+    /// incarnations of all voters are recorded. `None` if there was none yet.
     pub(crate) complete_at: Option<LogId>,
-    /// Whether the leader has tried to transfer its leadership because the change in progress removes its
-    /// vote. It tries only once, so that the change does not wait indefinitely.
+    /// Whether the leader has tried to transfer its leadership because the change in progress
+    /// removes its vote. It tries only once, so that the change does not wait indefinitely.
     pub(crate) has_tried_transfer: bool,
-    /// Whether the caller of the last change has accepted that the group may lose its only state (`departure`).
+    /// Whether the caller of the last change has accepted that the group may lose its only state
+    /// (`departure`).
     pub(crate) accepts_loss: bool,
-    /// Whether the change that removes this leader's vote is committed. The leader then steps down at the end
-    /// of the step.
+    /// Whether the change that removes this leader's vote is committed. The leader then steps down
+    /// at the end of the step.
     pub(crate) steps_down_when_committed: bool,
 }
 
 /// The search of a leader for a voter of higher priority that is ready to lead (`priority`).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct PreferredLeader {
-    /// The best voter of higher priority that is ready to lead, and the time since which this has been so.
+    /// The best voter of higher priority that is ready to lead, and the time since which this has
+    /// been so.
     pub(crate) successor: Option<(NodeId, Timestamp)>,
-    /// The commit index one heartbeat ago. A node that stores the log through it counts as caught up.
+    /// The commit index one heartbeat ago. A node that stores the log through it counts as caught
+    /// up.
     pub(crate) caught_up_from: LogIndex,
     /// The nodes whose last reply to a heartbeat said that they could not lead.
     pub(crate) unable_to_lead: BTreeSet<NodeId>,
-    /// The node that has transferred its leadership to this leader, until it first replies to a heartbeat.
+    /// The node that has transferred its leadership to this leader, until it first replies to a
+    /// heartbeat.
     pub(crate) predecessor: Option<NodeId>,
 }
 
@@ -169,9 +177,11 @@ pub(crate) struct UnconfirmedReads {
 /// A leader's choice of the peers that confirm reads (`read_quorum`).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ReadQuorum {
-    /// The number of rounds that reads have needed since the choice began again. It stops where reads count as frequent.
+    /// The number of rounds that reads have needed since the choice began again. It stops where
+    /// reads count as frequent.
     pub(crate) rounds: u32,
-    /// The voters that have made a majority with the leader first. `None` while all peers are asked.
+    /// The voters that have made a majority with the leader first. `None` while all peers are
+    /// asked.
     pub(crate) chosen: Option<Vec<NodeId>>,
 }
 
@@ -183,8 +193,9 @@ pub(crate) struct UnconfirmedRead {
     pub(crate) index: LogIndex,
     /// The round that confirms the reads: the first one that begins after they were requested.
     pub(crate) round: Round,
-    /// The entry whose time the reads return. It must be committed before they are answered, because
-    /// another leader could replace it by one with an earlier time. Zero for reads without a time.
+    /// The entry whose time the reads return. It must be committed before they are answered,
+    /// because another leader could replace it by one with an earlier time. Zero for reads without
+    /// a time.
     pub(crate) timed_by: LogIndex,
 }
 
@@ -197,9 +208,9 @@ pub(crate) enum ReadOrigin {
     Remote(NodeId, ReadId),
 }
 
-/// The catching up of a node that is to get a vote. It takes rounds, and each covers the log as it was when
-/// the round began. The last round must be shorter than an election timeout, so that the new voter does not
-/// delay the group (thesis §4.2.1).
+/// The catching up of a node that is to get a vote. It takes rounds, and each covers the log as it
+/// was when the round began. The last round must be shorter than an election timeout, so that the
+/// new voter does not delay the group (thesis §4.2.1).
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct CatchUp {
     /// The last index of the round.

@@ -1,8 +1,8 @@
 //! The snapshots that a leader is sending.
 //!
-//! A receiver accepts one stream at a time, and a newer one ends the older. So the report that the older
-//! stream has failed must not be taken for a failure of the newer one. Otherwise the leader would begin a
-//! third stream, which ends the second, and so on.
+//! A receiver accepts one stream at a time, and a newer one ends the older. So the report that the
+//! older stream has failed must not be taken for a failure of the newer one. Otherwise the leader
+//! would begin a third stream, which ends the second, and so on.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::id::{LogIndex, NodeId};
 pub(crate) struct SnapshotAttempts {
     /// The newest stream to each receiver.
     latest: BTreeMap<NodeId, LogIndex>,
-    /// Older streams whose end has not been reported yet. They may carry the same snapshot as the newest,
-    /// if the receiver was removed and added again.
+    /// Older streams whose end has not been reported yet. They may carry the same snapshot as the
+    /// newest, if the receiver was removed and added again.
     superseded: Vec<(NodeId, LogIndex)>,
 }
 
@@ -26,8 +26,8 @@ impl SnapshotAttempts {
         }
     }
 
-    /// A stream with this last entry has failed. Returns whether it was the latest, so that the leader must
-    /// begin another. A stream that is not known counts as the latest.
+    /// A stream with this last entry has failed. Returns whether it was the latest, so that the
+    /// leader must begin another. A stream that is not known counts as the latest.
     pub(crate) fn end(&mut self, to: NodeId, through: LogIndex) -> bool {
         let older = self.superseded.iter().position(|s| *s == (to, through));
         if let Some(older) = older {
@@ -38,7 +38,8 @@ impl SnapshotAttempts {
         older.is_none()
     }
 
-    /// The leader waits for no stream to `to` any longer: one has arrived, or the snapshot is unreadable.
+    /// The leader waits for no stream to `to` any longer: one has arrived, or the snapshot is
+    /// unreadable.
     pub(crate) fn forget(&mut self, to: NodeId) {
         self.latest.remove(&to);
         self.superseded.retain(|(receiver, _)| *receiver != to);

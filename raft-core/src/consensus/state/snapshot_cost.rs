@@ -1,8 +1,9 @@
 //! Keeps the work for snapshots proportional to the bytes logged, so that a large state is not
 //! rewritten for every few entries (thesis §5.1.2).
 //!
-//! The cost of the next snapshot is the size of the last one that this node has written to purge its log. A stored or a
-//! received snapshot, or a backup, tells nothing about that, because the state machine may purge with placeholders.
+//! The cost of the next snapshot is the size of the last one that this node has written to purge
+//! its log. A stored or a received snapshot, or a backup, tells nothing about that, because the
+//! state machine may purge with placeholders.
 
 use std::hash::{Hash, Hasher};
 
@@ -33,7 +34,8 @@ pub(crate) struct DiskRoom {
     pub(crate) is_on_disk: bool,
     /// Whether it has made a placeholder or a checkpoint, which take no space.
     pub(crate) copies_nothing: bool,
-    /// Whether the newest snapshot was taken to purge the log, so that the next one would not be smaller.
+    /// Whether the newest snapshot was taken to purge the log, so that the next one would not be
+    /// smaller.
     pub(crate) is_newest_minimal: bool,
     /// Whether the snapshot in progress is taken because space is short.
     pub(crate) is_being_made: bool,
@@ -99,8 +101,8 @@ impl SnapshotCost {
     }
 }
 
-/// Between 60 and 100 % of `amount`. Members with consecutive ids wait for different parts, so a quorum rarely writes and
-/// checks snapshots at the same time (rule 312).
+/// Between 60 and 100 % of `amount`. Members with consecutive ids wait for different parts, so a
+/// quorum rarely writes and checks snapshots at the same time (rule 312).
 fn part_of(id: NodeId, amount: u64) -> u64 {
     amount - amount / 10 * (4 - id.get() % 5)
 }

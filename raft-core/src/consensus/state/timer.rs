@@ -1,5 +1,5 @@
-//! The core's timers. They only store deadlines: the caller of the core reads the clock, and comes back at
-//! the earliest deadline ([`Raft::deadline`](crate::consensus::Raft::deadline)).
+//! The core's timers. They only store deadlines: the caller of the core reads the clock, and comes
+//! back at the earliest deadline ([`Raft::deadline`](crate::consensus::Raft::deadline)).
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub(crate) enum Timer {
 }
 
 const COUNT: usize = Timer::Snapshot as usize + 1;
-/// The deadline of a timer that does not run. With options, the table would not fit into a cache line.
+/// The deadline of a timer that does not run. With options, the table would not fit into a cache
+/// line.
 const STOPPED: Timestamp = Timestamp::from_nanos(u64::MAX);
 const LATEST: Timestamp = Timestamp::from_nanos(u64::MAX - 1);
 
@@ -40,7 +41,8 @@ pub(crate) struct Timers {
     rng: Pcg64Mcg,
 }
 
-/// States that differ only in their future random numbers are equal. The model check relies on this.
+/// States that differ only in their future random numbers are equal. The model check relies on
+/// this.
 impl Hash for Timers {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { deadlines, rng: _ } = self;
@@ -64,8 +66,8 @@ impl Timers {
         self.deadlines[timer as usize] = deadline.min(LATEST);
     }
 
-    /// Moves the deadline of `timer` forward to `deadline`, unless it is earlier already. Starts a timer that
-    /// is not running.
+    /// Moves the deadline of `timer` forward to `deadline`, unless it is earlier already. Starts a
+    /// timer that is not running.
     pub(crate) fn bring_forward(&mut self, timer: Timer, deadline: Timestamp) {
         let known = self.deadline(timer).unwrap_or(deadline);
         self.set(timer, known.min(deadline));
@@ -100,8 +102,8 @@ impl Timers {
         (first != STOPPED).then_some(first)
     }
 
-    /// A random time between `least` and twice that. It is drawn again each time, so that two nodes that
-    /// collide once do not collide again (thesis §3.4, §9.3).
+    /// A random time between `least` and twice that. It is drawn again each time, so that two nodes
+    /// that collide once do not collide again (thesis §3.4, §9.3).
     pub(crate) fn randomised(&mut self, least: Duration) -> Duration {
         let nanos = u64::try_from(least.as_nanos())
             .unwrap_or(u64::MAX / 2)
@@ -115,7 +117,8 @@ impl Timers {
         Duration::from_nanos(self.rng.next_u64() % nanos)
     }
 
-    /// A random number. If the seed is new, this node has most likely not used it before its last start.
+    /// A random number. If the seed is new, this node has most likely not used it before its last
+    /// start.
     pub(crate) fn random_number(&mut self) -> u64 {
         self.rng.next_u64() >> 1
     }

@@ -10,7 +10,8 @@
 //! The record's value is a [`Record`], encoded by [`crate::codec`]. The checksum is little-endian,
 //! and covers the group's id and everything before it.
 //!
-//! Version 2 adds the flags of an [`Origin`], and the last two kinds of [`Cause`]. A record without these has version 1.
+//! Version 2 adds the flags of an [`Origin`], and the last two kinds of [`Cause`]. A record without
+//! these has version 1.
 
 mod origin;
 mod tombstone;
@@ -75,8 +76,8 @@ impl Catalog {
     /// Reads the catalog, and gives a record to each group that a lone node has written. Blocks.
     ///
     /// # Errors
-    /// [`StartError::WrongIdentity`] if any group belongs to a different node or cluster; nothing is written then.
-    /// Otherwise those of the store.
+    /// [`StartError::WrongIdentity`] if any group belongs to a different node or cluster; nothing
+    /// is written then. Otherwise those of the store.
     pub fn load(store: &mut dyn HostStore, owner: HostIdentity) -> Result<Self, StartError> {
         let (mut entries, mut adopted) = (Vec::new(), Vec::new());
         let mut lost = Vec::new();
@@ -157,7 +158,8 @@ impl Origin {
         self.flags() != 0 || self.label == INTERNAL_LABEL
     }
 
-    /// As [`Entry::encode`] for a replica with this origin, whose bytes are `encoded`. It need not decode them.
+    /// As [`Entry::encode`] for a replica with this origin, whose bytes are `encoded`. It need not
+    /// decode them.
     pub(super) fn record(&self, encoded: &Bytes, group: GroupId, owner: HostIdentity) -> Bytes {
         Entry::Replica(encoded.clone()).encode_in_version(group, owner, self.is_extended())
     }

@@ -18,11 +18,13 @@ use crate::membership::Membership;
 pub(in crate::host) struct Origin {
     pub(in crate::host) label: String,
     pub(in crate::host) epoch: RecoveryEpoch,
-    /// The entry of `membership`. Earlier memberships need not contain this node, so they never delete the replica.
+    /// The entry of `membership`. Earlier memberships need not contain this node, so they never
+    /// delete the replica.
     pub(in crate::host) since: LogId,
     /// A membership that contains this node. `None` if the replica was adopted from a lone node.
     pub(in crate::host) membership: Option<Arc<Membership>>,
-    /// Whether a caller has created the group with this node as its only voter, and it is not bootstrapped yet.
+    /// Whether a caller has created the group with this node as its only voter, and it is not
+    /// bootstrapped yet.
     #[serde(skip)]
     pub(in crate::host) may_bootstrap_alone: bool,
     /// Whether an operator has undeleted this replica, or the replica that has invited it.
@@ -92,7 +94,8 @@ impl Origin {
         self.membership.is_some() || !self.label.is_empty()
     }
 
-    /// The membership with which the replica on `node` bootstraps its group. `None` if it joins one.
+    /// The membership with which the replica on `node` bootstraps its group. `None` if it joins
+    /// one.
     pub(in crate::host) fn initial_membership(&self, node: NodeId) -> Option<&Membership> {
         let membership = self.membership.as_deref()?;
         let is_first = self.since == INITIAL && self.epoch == RecoveryEpoch::default();

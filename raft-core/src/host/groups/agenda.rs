@@ -26,9 +26,11 @@ pub(super) struct Agenda {
     pub(super) store_directory: Option<PathBuf>,
     /// The groups whose replica has stopped because of corruption since the host started.
     pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
-    /// The last group for which the host has failed to create a replica, with the reason, until it has created that.
+    /// The last group for which the host has failed to create a replica, with the reason, until it
+    /// has created that.
     pub(super) declined: Option<(GroupId, String)>,
-    /// The last memberships of the groups that this host was most recently removed from, the oldest first.
+    /// The last memberships of the groups that this host was most recently removed from, the oldest
+    /// first.
     pub(super) left: VecDeque<(GroupId, Arc<Membership>)>,
 }
 

@@ -32,7 +32,8 @@ impl<D: Driver> Groups<D> {
         self.sums.unapplied.change(former, bytes);
     }
 
-    /// At the end of a turn: corrects the sums, and frees the entries that exceed the replica's share.
+    /// At the end of a turn: corrects the sums, and frees the entries that exceed the replica's
+    /// share.
     pub(super) fn count(&mut self, hosted: &mut Hosted<D::Workers>) {
         let bytes_max = self.settings.limits.cached_bytes_max;
         let share = (self.sums.cached).share(hosted.counted.cached_bytes, bytes_max);
@@ -256,7 +257,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The time at which the disk counts as stalled. That holds for idle groups too, so that none of them leads from here.
+    /// The time at which the disk counts as stalled. That holds for idle groups too, so that none
+    /// of them leads from here.
     pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
         let waits = self.sums.writing > 0 && !self.disk.is_stalled;
         waits.then(|| self.disk.progressed + self.settings.config.stall_timeout())

@@ -29,7 +29,8 @@ impl<D: Driver> Groups<D> {
 
     #[cold]
     fn charge_comparison(&mut self, hosted: &Hosted<D::Workers>, cost: Duration) {
-        // A host also takes part in the comparisons that other hosts lead. So each leader pays for all its members.
+        // A host also takes part in the comparisons that other hosts lead. So each leader pays for
+        // all its members.
         let members = match self.lone {
             Some(_) => 1,
             None => hosted

@@ -33,7 +33,8 @@ pub(super) struct CopyIndex {
 pub(super) struct HeldCopy {
     pub(super) copy: ReplicaCopy,
     pub(super) expires_at: Timestamp,
-    /// Whether it has expired, and stays because its group may need it. `expires_at` is then the time of the next check.
+    /// Whether it has expired, and stays because its group may need it. `expires_at` is then the
+    /// time of the next check.
     pub(super) is_overdue: bool,
     /// The caller that waits until the copy is dropped.
     pub(super) caller: Option<DropReply>,

@@ -135,7 +135,8 @@ impl<D: Driver> Groups<D> {
         let (at, membership) = hosted.replica.raft().membership_in_force();
         hosted.is_member = membership.contains(self.id());
 
-        // A replica that catches up passes through memberships whose members and addresses may be long gone.
+        // A replica that catches up passes through memberships whose members and addresses may be
+        // long gone.
         let is_behind = at < hosted.since;
         let mut members = match is_behind {
             true => hosted.introduced.clone(),
@@ -175,7 +176,8 @@ impl<D: Driver> Groups<D> {
             }
         }
 
-        // A new replica had no membership to compare the stated addresses with, so it has kept none.
+        // A new replica had no membership to compare the stated addresses with, so it has kept
+        // none.
         if has_caught_up && let Some(address) = &self.settings.stated_address {
             hosted.replica.state_address(self.id(), address);
         }
@@ -207,7 +209,8 @@ impl<D: Driver> Groups<D> {
         if hosted.pace.leads_bootstrap && self.link_state(peer) == LinkState::Up {
             self.invite(hosted, peer);
         }
-        // The question or its answer may have ended with the link, and the next timeout is far away.
+        // The question or its answer may have ended with the link, and the next timeout is far
+        // away.
         if hosted.replica.raft().is_removed() {
             self.ask_member(hosted, peer);
         }

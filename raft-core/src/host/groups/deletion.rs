@@ -30,7 +30,8 @@ pub(super) struct ReplicaFacts {
     /// The bootstrap ID. `None` matches no other.
     pub(super) founding: Option<FoundingId>,
     pub(super) epoch: RecoveryEpoch,
-    /// Whether an operator has brought the replica back, and so overruled the evidence that other hosts still have.
+    /// Whether an operator has brought the replica back, and so overruled the evidence that other
+    /// hosts still have.
     pub(super) is_revived: bool,
     /// The latest membership in its log or its origin, and the entry of that.
     pub(super) membership: Option<Arc<Membership>>,
@@ -52,7 +53,8 @@ pub(super) enum ReplicaData {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Evidence {
     Removal(Removal, RemovalSource),
-    /// The leader's snapshot [leaves the replica out](crate::snapshot::lineage::Objection::LeftOut). The leader creates it again.
+    /// The leader's snapshot [leaves the replica
+    /// out](crate::snapshot::lineage::Objection::LeftOut). The leader creates it again.
     LeftOut,
     /// The replica's own log has a committed destruction.
     LoggedDestruction {
@@ -102,7 +104,8 @@ pub(super) struct Deletion {
 pub(super) enum Disposal {
     /// The group has every entry elsewhere, or was destroyed through its log.
     Erase,
-    /// The group has a quorum and every entry elsewhere. A copy helps to find the cause, but must not hold up the repair.
+    /// The group has a quorum and every entry elsewhere. A copy helps to find the cause, but must
+    /// not hold up the repair.
     SetAsideIfPossible,
     /// The data may be the last copy. Nothing is erased until it is set aside.
     SetAside,
@@ -142,7 +145,8 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
     Some(deletion)
 }
 
-/// A removal counts only if it is later than every membership that the replica knows, and continues its history (rule 198).
+/// A removal counts only if it is later than every membership that the replica knows, and continues
+/// its history (rule 198).
 fn after_removal(
     replica: &ReplicaFacts,
     removal: Removal,
@@ -467,7 +471,8 @@ mod tests {
                 // A leader asks this of a request to destroy its group.
                 assert_eq!(tombstone.is_of(OWN, EPOCH), epoch == EPOCH);
 
-                // The exception: the end of a recovered group is also that of the replicas which it has given up.
+                // The exception: the end of a recovered group is also that of the replicas which it
+                // has given up.
                 let holder = NodeId::new(2);
                 assert_eq!(
                     deletes(Evidence::Tombstone { holder, tombstone }),

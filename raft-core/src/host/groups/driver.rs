@@ -23,8 +23,8 @@ use crate::store::{LogReader, SnapshotStore};
 use crate::time::Timestamp;
 use crate::transport::Envelope;
 
-/// Does the I/O of [`Groups`](super::Groups): the event loop, or the simulator. No method may block. The results come back
-/// as [reports](super::Groups::report).
+/// Does the I/O of [`Groups`](super::Groups): the event loop, or the simulator. No method may
+/// block. The results come back as [reports](super::Groups::report).
 pub trait Driver {
     /// The driver's state for one running replica.
     type Workers;
@@ -44,10 +44,12 @@ pub trait Driver {
         replica.step(event, effects);
     }
 
-    /// Performs an output, or queues it. Writes never come here, and the outputs for the transport only on a lone node.
+    /// Performs an output, or queues it. Writes never come here, and the outputs for the transport
+    /// only on a lone node.
     fn perform(&mut self, workers: &mut Self::Workers, replica: &Replica, output: Output);
 
-    /// Does queued work of the replica that needs no thread. Returns its result, and the time after it.
+    /// Does queued work of the replica that needs no thread. Returns its result, and the time after
+    /// it.
     fn work(&mut self, _workers: &mut Self::Workers) -> Option<(Completion, Timestamp)> {
         None
     }
@@ -66,10 +68,12 @@ pub trait Driver {
         None
     }
 
-    /// Calls [`Inbox::admit_snapshots`](crate::transport::Inbox::admit_snapshots) on the replica's inbox.
+    /// Calls [`Inbox::admit_snapshots`](crate::transport::Inbox::admit_snapshots) on the replica's
+    /// inbox.
     fn admit_snapshots(&mut self, workers: &mut Self::Workers, founding: Option<FoundingId>);
 
-    /// Calls [`Inbox::set_lineage`](crate::transport::Inbox::set_lineage) on the replica's inbox, if it has one.
+    /// Calls [`Inbox::set_lineage`](crate::transport::Inbox::set_lineage) on the replica's inbox,
+    /// if it has one.
     fn set_lineage(&mut self, _workers: &mut Self::Workers, _lineage: Lineage) {}
 
     /// The replica has had its last input of the turn.
@@ -107,7 +111,8 @@ pub struct Parts {
     pub reader: Box<dyn LogReader>,
     /// The snapshots.
     pub snapshots: Arc<NodeSnapshots>,
-    /// The gate around their store. `None` for a lone node, whose driver has made the gate with its inbox.
+    /// The gate around their store. `None` for a lone node, whose driver has made the gate with its
+    /// inbox.
     pub gate: Option<Arc<SnapshotGate>>,
     /// The state machine.
     pub applier: Applier,

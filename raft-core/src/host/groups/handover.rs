@@ -1,8 +1,8 @@
 //! Decides which host should lead a group, and transfers the leadership for a rebalance, a drain, a
 //! shutdown or a slow disk.
 //!
-//! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts agree on the ranks, and the
-//! leaders spread evenly without a coordinator.
+//! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts
+//! agree on the ranks, and the leaders spread evenly without a coordinator.
 
 use std::cmp::Reverse;
 
@@ -116,7 +116,8 @@ impl<D: Driver> Groups<D> {
     /// The voter that should lead in place of this replica, if there is one.
     fn successor(&self, hosted: &Hosted<D::Workers>) -> Option<NodeId> {
         let faults = self.verdicts.faults(hosted.group);
-        // Fault tolerance comes before balance: a transfer delays a vote, and begins a snapshot again.
+        // Fault tolerance comes before balance: a transfer delays a vote, and begins a snapshot
+        // again.
         let awaits_repair =
             |(_, fault): &(NodeId, Fault)| matches!(fault, Fault::NoVote | Fault::Behind(_));
         if !self.is_draining && faults.iter().any(awaits_repair) {
@@ -125,7 +126,8 @@ impl<D: Driver> Groups<D> {
         let is_faulty = |node: NodeId| faults.iter().any(|(member, _)| *member == node);
         let successors = hosted.replica.raft().successors();
         let successors = successors.filter(|(node, _)| !self.is_drained(*node));
-        // A drain avoids a voter that has just failed to take over. A rebalance is often meant for a host that has crashed.
+        // A drain avoids a voter that has just failed to take over. A rebalance is often meant for
+        // a host that has crashed.
         let order = |(node, has_failed): &(NodeId, bool)| {
             (
                 is_faulty(*node),
@@ -153,7 +155,8 @@ impl<D: Driver> Groups<D> {
     }
 }
 
-/// The smaller, the more a voter is preferred as leader. Hosts of different releases must agree on it.
+/// The smaller, the more a voter is preferred as leader. Hosts of different releases must agree on
+/// it.
 fn rank<W>(hosted: &Hosted<W>, node: NodeId) -> (Reverse<Priority>, u64) {
     let priority = hosted.replica.raft().membership_in_force().1.priority(node);
     let pair = (u128::from(hosted.group.get()) << 64 | u128::from(node.get())).to_le_bytes();

@@ -1,7 +1,8 @@
 //! Keeps a host's health up to date without visiting its idle groups: it judges a replica whenever
 //! that has had input, and `verdicts` keeps the totals.
 //!
-//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A sweep tells the replicas of a change.
+//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A
+//! sweep tells the replicas of a change.
 
 use std::time::Duration;
 
@@ -51,7 +52,8 @@ impl<D: Driver> Groups<D> {
         // A leader's clients have no better replica.
         let leads = leader == Some(self.id());
         let lags = (is_slow || raft.has_backlog()) && !leads;
-        // A read would wait for the entries that the disk does not take. A lone node has nowhere to send it.
+        // A read would wait for the entries that the disk does not take. A lone node has nowhere to
+        // send it.
         let is_stalled = own.disk_is_stalled && self.lone.is_none();
         let is_late = (is_slow || is_stalled) && !leads;
         hosted.replica.publish_slow(is_late);
@@ -269,7 +271,8 @@ impl<D: Driver> Groups<D> {
         healings
     }
 
-    /// Queues a job for a replica that does not run. If none runs, only such a job can show that the disk has stalled.
+    /// Queues a job for a replica that does not run. If none runs, only such a job can show that
+    /// the disk has stalled.
     pub(super) fn log_awaited(&mut self, job: LogJob) {
         if self.disk.awaited_jobs == 0 {
             self.disk.jobs_progressed = self.now;

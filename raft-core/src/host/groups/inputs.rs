@@ -89,8 +89,8 @@ impl<D: Driver> Groups<D> {
 
     #[inline]
     fn deliver(&mut self, hosted: &mut Hosted<D::Workers>, message: Message) {
-        // A replica that was new or behind when the member stated its address, or has restarted, has no copy of that. It
-        // would take the report for one about a duplicate.
+        // A replica that was new or behind when the member stated its address, or has restarted,
+        // has no copy of that. It would take the report for one about a duplicate.
         if let Body::MemberMoved { node, address } = &message.body
             && (self.has_stated(*node, address)
                 || self.stated_by_lone.get(&(hosted.group, *node)) == Some(address))
@@ -171,7 +171,8 @@ impl<D: Driver> Groups<D> {
         hosted.replica.complete(completion);
     }
 
-    /// Gives a replica the requests of callers, one after the other. If it does not run, the requests stay in the iterator.
+    /// Gives a replica the requests of callers, one after the other. If it does not run, the
+    /// requests stay in the iterator.
     pub fn input<T>(
         &mut self,
         key: ReplicaKey,

@@ -178,7 +178,8 @@ impl<D: Driver> Groups<D> {
         let facts = self.facts_of(slot.key)?;
         let raft = slot.hosted().map(|hosted| hosted.replica.raft());
 
-        // A backlog endangers no quorum, and must not delay a repair. The core keeps a working voter until it has ended.
+        // A backlog endangers no quorum, and must not delay a repair. The core keeps a working
+        // voter until it has ended.
         let endangers_quorum = |fault: &Fault| *fault != Fault::Applying;
         let mut unreliable = BTreeSet::new();
         if let Some(raft) = raft {

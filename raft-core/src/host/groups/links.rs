@@ -21,8 +21,8 @@ use crate::transport::Envelope;
 
 /// The links are idle if none has changed or carried a notice for this many election timeouts.
 const IDLE_AFTER_TIMEOUTS: u32 = 10;
-/// The pause between the heartbeats of idle links, in percent of the heartbeat interval. As for a lone leader, two such
-/// pauses are shorter than an election timeout.
+/// The pause between the heartbeats of idle links, in percent of the heartbeat interval. As for a
+/// lone leader, two such pauses are shorter than an election timeout.
 const IDLE_PAUSE_PERCENT: u32 = 250;
 /// A host that shares no group with this one gets no link if there are this many.
 pub(super) const NEIGHBORS_MAX: usize = 1_024;
@@ -66,7 +66,8 @@ impl<D: Driver> Groups<D> {
         neighbor.is_some_and(|neighbor| neighbor.link.backlog() < self.settings.notices_max)
     }
 
-    /// Tells a different host something about a group, if the link is up. If the link is down, both begin again when it is up.
+    /// Tells a different host something about a group, if the link is up. If the link is down, both
+    /// begin again when it is up.
     pub(super) fn notify(&mut self, peer: NodeId, group: GroupId, notice: Notice) {
         if let Some(neighbor) = self.neighbors.get_mut(&peer) {
             neighbor.link.notify(self.now, group, notice);
@@ -74,7 +75,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Sends the message of a group. While a link is up, all groups use its address, and so one set of connections.
+    /// Sends the message of a group. While a link is up, all groups use its address, and so one set
+    /// of connections.
     pub(super) fn send(&mut self, hosted: &Hosted<D::Workers>, message: Message) {
         let neighbor = self.neighbors.get(&message.to);
         let state = neighbor.map(Neighbor::state);
@@ -137,8 +139,9 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// A host of revision 0 compares no labels, and erases a replica without evidence. Its heartbeats are ignored, so neither
-    /// end of the link comes up, and each host treats the other as down.
+    /// A host of revision 0 compares no labels, and erases a replica without evidence. Its
+    /// heartbeats are ignored, so neither end of the link comes up, and each host treats the other
+    /// as down.
     #[cold]
     fn reject_old_host(&mut self, peer: NodeId) {
         if self.old_hosts.len() < NEIGHBORS_MAX && self.old_hosts.insert(peer) {
@@ -212,7 +215,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells a replica whose commit is late of broken connections (rule 418). To tell every replica at once would wake the idle ones.
+    /// Tells a replica whose commit is late of broken connections (rule 418). To tell every replica
+    /// at once would wake the idle ones.
     #[inline]
     pub(super) fn tell_broken_connections(&self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.replica.is_commit_late() {
@@ -296,8 +300,8 @@ impl<D: Driver> Groups<D> {
         self.driver.publish(HostEvent::LinkChanged { peer, link });
     }
 
-    /// Ends the links that are silent, and begins the regular heartbeats. All links have them at the same time, so that the
-    /// other hosts notice the death of this one together.
+    /// Ends the links that are silent, and begins the regular heartbeats. All links have them at
+    /// the same time, so that the other hosts notice the death of this one together.
     pub(super) fn wake_links(&mut self) {
         let received = std::mem::take(&mut self.received);
         if self.links_deadline().is_none_or(|due| self.now < due) {

@@ -137,7 +137,8 @@ impl Neighbor {
         is_new
     }
 
-    /// Turns to the next address if the link has not worked since `deadline`. Returns whether it did.
+    /// Turns to the next address if the link has not worked since `deadline`. Returns whether it
+    /// did.
     pub(super) fn try_next_address(&mut self, now: Timestamp, deadline: Timestamp) -> bool {
         if self.link.is_up() {
             self.tried_since = now;

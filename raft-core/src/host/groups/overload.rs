@@ -22,7 +22,8 @@ const BACKLOG_TIMEOUTS: u32 = 4;
 const DELAY_GROWTH: u32 = 4;
 
 impl<D: Driver> Groups<D> {
-    /// Before links expire: sets how much longer each waits. This turn has had `received` messages of groups.
+    /// Before links expire: sets how much longer each waits. This turn has had `received` messages
+    /// of groups.
     pub(super) fn extend_link_timeouts(&mut self, received: usize) {
         let timeout = self.settings.config.election_timeout;
         let for_backlog = match 2 * received >= self.settings.slice {
@@ -30,7 +31,8 @@ impl<D: Driver> Groups<D> {
             false => Duration::ZERO,
         };
         for neighbor in self.neighbors.values_mut() {
-            // A link has no measured delay before it is up, and would never come up if its first round trip is too slow.
+            // A link has no measured delay before it is up, and would never come up if its first
+            // round trip is too slow.
             let is_heard = neighbor
                 .last_heard
                 .is_some_and(|at| self.now.since(at) < timeout);
@@ -42,7 +44,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// With each regular heartbeat: adapts the number of elections and catch-ups that may be under way.
+    /// With each regular heartbeat: adapts the number of elections and catch-ups that may be under
+    /// way.
     pub(super) fn adapt_to_load(&mut self) {
         let timeout = self.settings.config.election_timeout;
         let is_delayed = |neighbor: &Neighbor| !allowance(neighbor, timeout).is_zero();
@@ -81,7 +84,8 @@ impl<D: Driver> Groups<D> {
     }
 }
 
-/// The further time that an answer of this host may take. Zero unless the usual timeouts are at risk.
+/// The further time that an answer of this host may take. Zero unless the usual timeouts are at
+/// risk.
 fn allowance(neighbor: &Neighbor, timeout: Duration) -> Duration {
     match neighbor.link.is_up() && neighbor.meter.is_delayed(timeout) {
         true => neighbor

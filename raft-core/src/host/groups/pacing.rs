@@ -34,7 +34,8 @@ impl<D: Driver> Groups<D> {
         let Some(due) = due.filter(|due| *due <= self.now) else {
             return;
         };
-        // After a pause of this process the core waits again (rule 62). A lone node relies on hearing the members of its group.
+        // After a pause of this process the core waits again (rule 62). A lone node relies on
+        // hearing the members of its group.
         let has_overslept = self.now.since(due) >= self.settings.config.election_timeout;
         if hosted
             .peer_states
@@ -80,7 +81,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Requests the first election of a group that was created here, as soon as every initial voter has its replica.
+    /// Requests the first election of a group that was created here, as soon as every initial voter
+    /// has its replica.
     pub(super) fn campaign_to_bootstrap(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.pace.leads_bootstrap || hosted.pace.has_campaigned {
             return;
@@ -99,13 +101,15 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: gives back the permits for work that is over, and queues the work that is due.
+    /// At the end of a turn: gives back the permits for work that is over, and queues the work that
+    /// is due.
     pub(super) fn review_pace(&mut self, hosted: &mut Hosted<D::Workers>) {
         let has_absent = hosted
             .peer_states
             .iter()
             .any(|peer_state| peer_state.delegation == Delegation::Absent);
-        // A host that has lost its disk is creating its replica, and has most of its work still to come.
+        // A host that has lost its disk is creating its replica, and has most of its work still to
+        // come.
         if hosted.pace.round_permit.is_some() && !has_absent && !self.awaits_followers(hosted) {
             (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit, self.now);
         }
@@ -177,7 +181,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Gives a slice of the waiting work its turn. Urgent elections come first, and the other queues take turns.
+    /// Gives a slice of the waiting work its turn. Urgent elections come first, and the other
+    /// queues take turns.
     pub(super) fn serve_queues(&mut self) {
         self.pacing.campaigns.expire(self.now);
         if self.queues_deadline().is_none_or(|due| self.now < due) {

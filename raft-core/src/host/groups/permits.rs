@@ -19,7 +19,8 @@ pub(super) struct Permits {
     /// The current number of permits. One that is returned promptly raises it by one, and any other
     /// lowers it by one.
     count: usize,
-    /// Slow work does not take the count below this, because a slow disk or network needs many permits. Overload lowers it.
+    /// Slow work does not take the count below this, because a slow disk or network needs many
+    /// permits. Overload lowers it.
     min: usize,
     max: usize,
 }
@@ -84,7 +85,8 @@ impl Permits {
         }
     }
 
-    /// To be called with each regular heartbeat. Overload halves the permits, and they come back one at a time.
+    /// To be called with each regular heartbeat. Overload halves the permits, and they come back
+    /// one at a time.
     pub(super) fn note_load(&mut self, is_overloaded: bool) {
         if is_overloaded {
             self.min = self.max.min(OVERLOADED_COUNT_MIN).max(self.min / 2);

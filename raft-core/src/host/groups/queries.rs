@@ -100,7 +100,8 @@ impl<D: Driver> Groups<D> {
         Some(summary(slot, &self.verdicts))
     }
 
-    /// A page of groups. It looks only at a slice of them, so it may be short although there are more.
+    /// A page of groups. It looks only at a slice of them, so it may be short although there are
+    /// more.
     pub fn list(&self, query: &GroupQuery) -> GroupPage {
         let (mut page, mut last) = (GroupPage::default(), None);
         for (seen, slot) in self.slots.after(query.after).enumerate() {
@@ -139,7 +140,8 @@ impl<D: Driver> Groups<D> {
         if now.groups_declined > former.groups_declined
             && let Some((group, reason)) = &self.agenda.declined
         {
-            // Not a warning, because a service may decline a replica on purpose until it can open it.
+            // Not a warning, because a service may decline a replica on purpose until it can open
+            // it.
             tracing::info!(%group, reason, "declined a replica");
         }
     }

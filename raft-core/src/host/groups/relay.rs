@@ -47,7 +47,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// A replica that does not take the heartbeat has had a later one, or its leader learns that the delegation is over.
+    /// A replica that does not take the heartbeat has had a later one, or its leader learns that
+    /// the delegation is over.
     pub(super) fn on_relayed(&mut self, from: NodeId, group: GroupId, relayed: &RelayedHeartbeat) {
         let Some(key) = self.slots.key_of(group) else {
             return;

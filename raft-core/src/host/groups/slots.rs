@@ -42,7 +42,8 @@ pub(super) struct Slot<W> {
     pub(super) info: GroupInfo,
     /// The encoded origin. Empty if the record is lost, or is a tombstone.
     pub(super) origin: Bytes,
-    /// The same origin while the replica starts and bootstraps, which read it many times. Later it would only take memory.
+    /// The same origin while the replica starts and bootstraps, which read it many times. Later it
+    /// would only take memory.
     pub(super) decoded_origin: Option<Box<Origin>>,
     pub(super) stage: Stage<W>,
     /// Change it by [`Slots::set_state`].
@@ -53,7 +54,8 @@ pub(super) struct Slot<W> {
     pub(super) failed_starts: u8,
     /// The time at which the replica last began to run.
     pub(super) started_at: Timestamp,
-    /// Whether the store may have data of this replica. A new one has only its record until its machine has opened.
+    /// Whether the store may have data of this replica. A new one has only its record until its
+    /// machine has opened.
     pub(super) is_stored: bool,
     /// Whether the group was created on this host since it started.
     pub(super) leads_bootstrap: bool,
@@ -108,7 +110,8 @@ pub(super) struct Hosted<W> {
     pub(super) introduced: Vec<Peer>,
     /// One for each other member.
     pub(super) peer_states: Vec<PeerState>,
-    /// The replicas whose label is being compared with this one's, or differs from it. Usually none.
+    /// The replicas whose label is being compared with this one's, or differs from it. Usually
+    /// none.
     pub(super) identity_checks: Vec<IdentityCheck>,
     /// On a leader: one for each corrupt member that waits for its repair.
     pub(super) quorum_checks: Vec<QuorumCheck>,
@@ -206,7 +209,8 @@ pub(super) struct Pace {
     pub(super) first_wait: Option<Duration>,
     /// Whether a caller has found no leader since the last election timeout.
     pub(super) has_caller: bool,
-    /// Whether this replica leads the bootstrap of its group, and has requested the election for it.
+    /// Whether this replica leads the bootstrap of its group, and has requested the election for
+    /// it.
     pub(super) leads_bootstrap: bool,
     pub(super) has_campaigned: bool,
     /// The transfers that the replica may still try, for a drain or a rebalance.
@@ -226,7 +230,8 @@ pub(super) struct Counted {
     pub(super) hands_over: bool,
     pub(super) is_behind: bool,
     pub(super) judged: ReplicaVerdict,
-    /// Proposals accepted and rejected, entries applied, changes of the leader, and failed snapshots.
+    /// Proposals accepted and rejected, entries applied, changes of the leader, and failed
+    /// snapshots.
     pub(super) counters: [u64; 5],
 }
 

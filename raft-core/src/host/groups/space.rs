@@ -1,4 +1,5 @@
-//! Keeps the logs within `log_bytes_max`, and frees a full disk. Neither waits for a client's write, which a full disk rejects.
+//! Keeps the logs within `log_bytes_max`, and frees a full disk. Neither waits for a client's
+//! write, which a full disk rejects.
 //!
 //! The log thread checks the store's size after every few MiB of writes. When the writes have
 //! ended, the event loop asks for one more check, and repeats it while the disk is full or the logs
@@ -14,7 +15,8 @@ use crate::store::SpaceUse;
 use crate::time::Timestamp;
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// The pause doubles this often while checks do not help, as when other programs have filled the disk.
+/// The pause doubles this often while checks do not help, as when other programs have filled the
+/// disk.
 const DOUBLINGS_MAX: u32 = 3;
 
 impl<D: Driver> Groups<D> {
@@ -45,7 +47,8 @@ impl<D: Driver> Groups<D> {
             true => DOUBLINGS_MAX.min(self.space.doublings + 1),
             false => 0,
         };
-        // Commits release space as they go. A follower's full disk needs more, however much it writes.
+        // Commits release space as they go. A follower's full disk needs more, however much it
+        // writes.
         if was_asked || !self.disk.is_full {
             self.space.checked_at = self.now;
         }

@@ -32,10 +32,12 @@ use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 use crate::transport::HostIdentity;
 
-/// The largest number of members of a hosted group. Each needs a link, and the event loop serves all links.
+/// The largest number of members of a hosted group. Each needs a link, and the event loop serves
+/// all links.
 pub(crate) const MEMBERS_MAX: usize = 1_024;
 
-/// All replicas of a host, with its links, its catalog and its limits. It has no thread, timer or I/O.
+/// All replicas of a host, with its links, its catalog and its limits. It has no thread, timer or
+/// I/O.
 pub struct Groups<D: Driver> {
     /// Does the I/O.
     pub driver: D,
@@ -49,7 +51,8 @@ pub struct Groups<D: Driver> {
     pub(super) copies: CopyIndex,
     pub(super) agenda: Agenda,
     pub(super) comparisons: Comparisons,
-    /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
+    /// The number of stored replicas that the start still waits for. Until it is zero the host has
+    /// no links.
     pub(super) opening: usize,
 
     /// The replicas that have had input since they last [settled](Self::settle), and those that
@@ -65,10 +68,11 @@ pub struct Groups<D: Driver> {
     pub(super) effects: Effects,
 
     pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
-    /// The address that each host has stated, and the host change in which that changed. A host states it only when it connects,
-    /// which may be long before it is a neighbor.
+    /// The address that each host has stated, and the host change in which that changed. A host
+    /// states it only when it connects, which may be long before it is a neighbor.
     pub(super) stated: BTreeMap<NodeId, (String, u64)>,
-    /// The address that each lone node has stated in its group. Its connection may outlast a restart of the replica.
+    /// The address that each lone node has stated in its group. Its connection may outlast a
+    /// restart of the replica.
     pub(super) stated_by_lone: BTreeMap<(GroupId, NodeId), String>,
     /// The hosts that were reported as too old, and have sent no valid heartbeat since.
     pub(super) old_hosts: BTreeSet<NodeId>,
@@ -81,7 +85,8 @@ pub struct Groups<D: Driver> {
     /// Whether messages queue up on any link.
     pub(super) is_overloaded: bool,
 
-    /// Rises with each change that concerns many replicas. A sweep tells them, and so does their next input.
+    /// Rises with each change that concerns many replicas. A sweep tells them, and so does their
+    /// next input.
     pub(super) host_change: u64,
     pub(super) sweep: Sweep,
     pub(super) pacing: Pacing,
@@ -157,7 +162,8 @@ pub(super) struct Sweep {
     pub(super) left: usize,
     /// The number of slots that `left` allows for.
     pub(super) slots: usize,
-    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places if further changes come.
+    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places
+    /// if further changes come.
     pub(super) leaders: VecDeque<usize>,
 }
 

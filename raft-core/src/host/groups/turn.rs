@@ -22,8 +22,9 @@ impl<D: Driver> Groups<D> {
         self.now = self.now.max(now);
     }
 
-    /// Between two inputs: ends the turn of the replicas that have had input, if there are enough of them. They are still in the
-    /// processor's cache, which has no room for those of a whole turn.
+    /// Between two inputs: ends the turn of the replicas that have had input, if there are enough
+    /// of them. They are still in the processor's cache, which has no room for those of a whole
+    /// turn.
     #[inline]
     pub fn finish_some(&mut self) {
         if self.touched.len() >= self.settings.finished_together {
@@ -174,7 +175,8 @@ impl<D: Driver> Groups<D> {
         earliest(deadlines)
     }
 
-    /// Gives a running replica one input, and carries out all that follows from it. `None` if it does not run, or panics.
+    /// Gives a running replica one input, and carries out all that follows from it. `None` if it
+    /// does not run, or panics.
     #[inline]
     pub(super) fn visit<T>(
         &mut self,
@@ -340,7 +342,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The record of a fault goes to the log now, and the callers learn of the stop at the end of the turn.
+    /// The record of a fault goes to the log now, and the callers learn of the stop at the end of
+    /// the turn.
     pub(super) fn resign_if_stopped(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.has_resigned
             && let Some(reason) = hosted.replica.stop_reason().cloned()
@@ -393,7 +396,8 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn set_deadline(&mut self, hosted: &mut Hosted<D::Workers>, due: Option<Timestamp>) {
-        // A follower's deadline moves with every message. One that is too early costs only a visit, and is rarely reached.
+        // A follower's deadline moves with every message. One that is too early costs only a visit,
+        // and is rarely reached.
         let far = self.now + self.settings.config.election_timeout / 2;
         if hosted.due > Some(far) && hosted.due <= due {
             return;

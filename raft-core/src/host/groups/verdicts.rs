@@ -22,7 +22,8 @@ pub(super) struct ReplicaVerdict {
     pub(super) can_serve: bool,
 }
 
-/// The sums, and the details of the groups that have a problem. A healthy group needs no memory here.
+/// The sums, and the details of the groups that have a problem. A healthy group needs no memory
+/// here.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     known: usize,
@@ -35,8 +36,8 @@ pub(super) struct Verdicts {
     pub(super) healed: BTreeSet<GroupId>,
     /// The groups with the finding [`Finding::FailedSnapshot`].
     pub(super) failed_snapshots: BTreeSet<GroupId>,
-    /// For unready replicas: the members that have said that they run no replica, each with the host change in which its
-    /// link came up. The statement ends with that link.
+    /// For unready replicas: the members that have said that they run no replica, each with the
+    /// host change in which its link came up. The statement ends with that link.
     pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
     /// The last condition of each host whose link is up.
     pub(super) peers: BTreeMap<NodeId, HostCondition>,
@@ -122,7 +123,8 @@ impl Verdicts {
     /// The sums for this many running replicas, without the state of the disk.
     pub(super) fn sums(&self, running: usize) -> HealthSums {
         let mut findings = self.findings.clone();
-        // A replica that has started in this turn may be empty, and must not pass for one without findings.
+        // A replica that has started in this turn may be empty, and must not pass for one without
+        // findings.
         let unknown = running.saturating_sub(self.known);
         if unknown > 0 {
             *findings.entry(Finding::Unready).or_default() += unknown;

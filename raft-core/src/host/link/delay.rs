@@ -1,8 +1,9 @@
 //! Detects overload between two hosts, by measuring how long their heartbeats wait in queues, there
 //! and back.
 //!
-//! Each heartbeat has its sender's time. The other host echoes the last such time, advanced by how long it has kept it. So the
-//! clocks need not agree, and the measure includes the sockets, the inboxes and the turns of both hosts.
+//! Each heartbeat has its sender's time. The other host echoes the last such time, advanced by how
+//! long it has kept it. So the clocks need not agree, and the measure includes the sockets, the
+//! inboxes and the turns of both hosts.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::time::Timestamp;
 pub(crate) struct DelayMeter {
     /// The time in the other host's last heartbeat, and the time at which that was handled.
     heard: Option<(u64, Timestamp)>,
-    /// The time since which the link is up here, while the other host has not handled any heartbeat that counts.
+    /// The time since which the link is up here, while the other host has not handled any heartbeat
+    /// that counts.
     unanswered_since: Option<Timestamp>,
     /// The last round trip and the shortest one, in milliseconds.
     last: u64,
@@ -29,13 +31,15 @@ impl DelayMeter {
         Duration::from_millis(self.last.saturating_sub(network))
     }
 
-    /// Whether the delay puts this election timeout at risk. After the end of the link, whether it did then.
+    /// Whether the delay puts this election timeout at risk. After the end of the link, whether it
+    /// did then.
     pub(crate) fn is_delayed(&self, timeout: Duration) -> bool {
         self.delay(timeout) > timeout / 2
     }
 
     pub(crate) fn stamp(&self, now: Timestamp, timeout: Duration, heartbeat: &mut HostHeartbeat) {
-        // The pause between heartbeats is shorter than this. After it, the next one waits in a queue.
+        // The pause between heartbeats is shorter than this. After it, the next one waits in a
+        // queue.
         let kept_max = timeout / 2;
         let advanced =
             |(time, at): (u64, Timestamp)| time.saturating_add(millis(now.since(at).min(kept_max)));
@@ -54,7 +58,8 @@ impl DelayMeter {
             );
             self.unanswered_since = None;
         } else if heartbeat.time.is_some() {
-            // The first round trip is still under way. A link that has just come up has the most traffic.
+            // The first round trip is still under way. A link that has just come up has the most
+            // traffic.
             self.last = millis(now.since(*self.unanswered_since.get_or_insert(now)));
         }
     }

@@ -7,14 +7,16 @@
 //! connection: the link is *up* from the first heartbeat that counts until the generation ends. A
 //! host ends the generation, and begins a greater one, in these cases:
 //!
-//! - It has heard the other host in this generation, and no heartbeat has counted for an election timeout.
+//! - It has heard the other host in this generation, and no heartbeat has counted for an election
+//!   timeout.
 //! - A boot ID does not match, so one of the hosts has forgotten the link.
 //! - Its notices are not acknowledged for two election timeouts, or too many wait.
 //!
 //! Overload lengthens these timeouts by a bounded allowance.
 //!
-//! A greater generation replaces a smaller one. So each notice either arrives, or both hosts leave its generation, in
-//! bounded time. Whatever they have agreed on by notices ends with the generation.
+//! A greater generation replaces a smaller one. So each notice either arrives, or both hosts leave
+//! its generation, in bounded time. Whatever they have agreed on by notices ends with the
+//! generation.
 
 pub(crate) mod delay;
 pub(crate) mod notice;
@@ -57,7 +59,8 @@ struct Generation {
     peer_boot: Option<u64>,
     peer_round: u64,
     is_up: bool,
-    /// The time at which the generation ends unless a heartbeat counts. `None` until the other host is heard.
+    /// The time at which the generation ends unless a heartbeat counts. `None` until the other host
+    /// is heard.
     expires: Option<Timestamp>,
     /// Whether that time was moved for a pause of this host, since the last heartbeat that counted.
     has_had_grace: bool,
@@ -135,7 +138,8 @@ impl Link {
         }
     }
 
-    /// Takes a heartbeat. Returns whether it counts, and leaves only the notices in it that are to be handled.
+    /// Takes a heartbeat. Returns whether it counts, and leaves only the notices in it that are to
+    /// be handled.
     pub(crate) fn receive(&mut self, now: Timestamp, heartbeat: &mut HostHeartbeat) -> bool {
         let mut notices = std::mem::take(&mut heartbeat.notices);
         self.owes_heartbeat |= heartbeat.wants_answer;
@@ -178,7 +182,8 @@ impl Link {
         true
     }
 
-    /// A connection has broken, which is the first sign that a process has died. The other host must answer soon.
+    /// A connection has broken, which is the first sign that a process has died. The other host
+    /// must answer soon.
     pub(crate) fn doubt(&mut self, now: Timestamp) {
         let generation = &mut self.generation;
         if generation.is_up && !std::mem::replace(&mut generation.is_in_doubt, true) {
@@ -188,8 +193,9 @@ impl Link {
         }
     }
 
-    /// This host has not run for a while, so heartbeats may wait in its inbox (rule 62). A host that is always late must
-    /// still notice a failure, so this works once for each heartbeat that counts.
+    /// This host has not run for a while, so heartbeats may wait in its inbox (rule 62). A host
+    /// that is always late must still notice a failure, so this works once for each heartbeat that
+    /// counts.
     pub(crate) fn allow_for_pause(&mut self, now: Timestamp) {
         let (generation, later) = (
             &mut self.generation,
@@ -208,7 +214,8 @@ impl Link {
         self.allowance = allowance;
     }
 
-    /// The time at which [`Link::expire`] is to be called. It is also called with each regular heartbeat.
+    /// The time at which [`Link::expire`] is to be called. It is also called with each regular
+    /// heartbeat.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.generation.expires.map(|at| at + self.allowance)
     }

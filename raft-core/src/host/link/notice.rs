@@ -14,7 +14,8 @@ use crate::message::Acknowledged;
 /// Shows that a host is alive, and carries its notices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct HostHeartbeat {
-    /// A random number for the sender's end of the link. It changes when the sender forgets the link.
+    /// A random number for the sender's end of the link. It changes when the sender forgets the
+    /// link.
     pub(crate) boot: u64,
     pub(crate) generation: u64,
     /// Rises with every heartbeat.
@@ -31,7 +32,8 @@ pub(crate) struct HostHeartbeat {
     /// Whether the sender has any use for the link.
     pub(crate) is_needed: bool,
     pub(crate) is_draining: bool,
-    /// The sender's [`REVISION`]. It is zero if the sender's build lacks the field, and such a host is rejected.
+    /// The sender's [`REVISION`]. It is zero if the sender's build lacks the field, and such a host
+    /// is rejected.
     pub(crate) revision: u8,
     pub(crate) condition: Option<HostCondition>,
     /// The sender's time, in milliseconds.
@@ -40,7 +42,8 @@ pub(crate) struct HostHeartbeat {
     pub(crate) echo: Option<u64>,
 }
 
-/// The facts about the sender that the receiver needs for its health verdict. Nothing else depends on them.
+/// The facts about the sender that the receiver needs for its health verdict. Nothing else depends
+/// on them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct HostCondition {
     /// The number of the sender's running replicas that have the receiver as a member.
@@ -72,18 +75,21 @@ pub(crate) enum Notice {
     Removed(Removal),
     /// Retired.
     Destroyed(Option<FoundingId>, RecoveryEpoch),
-    /// The sender follows the receiver in this term, and has stopped its election timer. `label` is the checksum of its label.
+    /// The sender follows the receiver in this term, and has stopped its election timer. `label` is
+    /// the checksum of its label.
     FollowsAs { term: Term, label: u32 },
     /// Asks for `Identity`, and carries the sender's own unless its record is lost.
     Identify(Option<Introduction>),
     /// The group, as the sender's replica knows it.
     Identity(Introduction),
-    /// The sender has no leader, and asks whether it is still a member. It names its last committed entry and its last entry.
+    /// The sender has no leader, and asks whether it is still a member. It names its last committed
+    /// entry and its last entry.
     AskAfter {
         committed: ChainLink,
         last: ChainLink,
     },
-    /// Answers `AskAfter`: the receiver is not a member, and the sender's log does not contradict the committed entry in the question.
+    /// Answers `AskAfter`: the receiver is not a member, and the sender's log does not contradict
+    /// the committed entry in the question.
     RemovedAfter {
         removal: Removal,
         /// The index of the sender's last committed membership.
@@ -107,7 +113,8 @@ pub(crate) enum Notice {
     },
     /// A heartbeat of the sender's replica that tells a commit, and needs no reply.
     Committed(Box<RelayedHeartbeat>),
-    /// Answers `AskAfter`: the sender has left the group too, which had these members and addresses then.
+    /// Answers `AskAfter`: the sender has left the group too, which had these members and addresses
+    /// then.
     AskThese(Vec<(NodeId, String)>),
 }
 
@@ -137,7 +144,8 @@ pub(crate) struct Introduction {
     pub(crate) origin: Bytes,
 }
 
-/// Tells which notices and fields this build knows. A host cannot skip an unknown notice, so it must never be sent one.
+/// Tells which notices and fields this build knows. A host cannot skip an unknown notice, so it
+/// must never be sent one.
 pub(crate) const REVISION: u8 = 1;
 
 const WHAT: &str = "host heartbeat";

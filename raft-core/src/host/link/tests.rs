@@ -13,7 +13,8 @@ use crate::id::{FoundingId, GroupId, RecoveryEpoch, Term};
 use crate::memory::fixtures::{hex, log_id};
 use crate::time::Timestamp;
 
-/// The heartbeat interval, the election timeout and the longest delay of a message, in steps of one millisecond.
+/// The heartbeat interval, the election timeout and the longest delay of a message, in steps of one
+/// millisecond.
 const INTERVAL: u64 = 2;
 const TIMEOUT: u64 = 12;
 const DELAY_MAX: u64 = 20;

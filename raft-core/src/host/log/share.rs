@@ -1,8 +1,8 @@
 //! Keeps one group's large writes from delaying the others, by limiting how much of each group one
 //! commit takes.
 //!
-//! A small write waits for the running commit, and then for its own. So commits must stay short while other groups are in
-//! use, even if none of those waits at the moment.
+//! A small write waits for the running commit, and then for its own. So commits must stay short
+//! while other groups are in use, even if none of those waits at the moment.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::time::Timestamp;
 pub(super) const SHARE_BYTES_MIN: usize = 64 << 10;
 /// The largest share while other groups wait.
 const SHARE_BYTES_MAX: usize = 1 << 20;
-/// On a slower disk the share grows, so that a group keeps this rate. With the defaults, its largest backlog then takes
-/// half of `disk_stall_timeout`.
+/// On a slower disk the share grows, so that a group keeps this rate. With the defaults, its
+/// largest backlog then takes half of `disk_stall_timeout`.
 const BYTES_PER_MICROSECOND: usize = 64;
 /// A group has the disk to itself if no other has written for this long.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(1);
@@ -29,7 +29,8 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// The bytes of entries that a commit at `now` takes of each of `count` groups, of which `first` is one.
+    /// The bytes of entries that a commit at `now` takes of each of `count` groups, of which
+    /// `first` is one.
     pub(super) fn next(&mut self, now: Timestamp, first: ReplicaKey, count: usize) -> usize {
         let former = self.last_writer.replace(first);
         if count > 1 || former.is_some_and(|former| former != first) {

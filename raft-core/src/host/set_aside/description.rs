@@ -6,7 +6,8 @@
 //!  | "raftcopy" | version | value (n) | crc32c |
 //! ```
 //!
-//! The value is a [`Description`], encoded by [`crate::codec`]. The checksum is little-endian, and covers everything before it.
+//! The value is a [`Description`], encoded by [`crate::codec`]. The checksum is little-endian, and
+//! covers everything before it.
 
 use std::collections::BTreeMap;
 

@@ -124,7 +124,8 @@ impl Save {
         match self.stores {
             Ok(stores) => saver.copy_stores(&stores)?,
             Err(error) => {
-                // Without its files, the intact entries of a store that does not open would be lost.
+                // Without its files, the intact entries of a store that does not open would be
+                // lost.
                 let Some(directory) = storage
                     .directory_of(name.group)
                     .filter(|_| error.is_damage())

@@ -24,13 +24,15 @@ pub struct ReplicaCopy {
     pub number: u64,
     /// The group's label.
     pub label: String,
-    /// The reason for the deletion: `discarded`, `removed` or `destroyed`. Empty if the copy cannot be read.
+    /// The reason for the deletion: `discarded`, `removed` or `destroyed`. Empty if the copy cannot
+    /// be read.
     pub cause: String,
     /// The time of the deletion, in seconds since 1970. `None` if the copy is in memory.
     pub made_at: Option<u64>,
     /// The last entry that the replica had. It may not be committed.
     pub last: LogId,
-    /// The copy's share of [`set_aside_bytes_max`](crate::host::HostLimits::set_aside_bytes_max), in bytes.
+    /// The copy's share of [`set_aside_bytes_max`](crate::host::HostLimits::set_aside_bytes_max),
+    /// in bytes.
     pub bytes: u64,
     /// The time until the copy expires. An expired copy stays while its group is not known to be
     /// working. `None` unless a running host has listed it.
@@ -55,10 +57,12 @@ impl ReplicaCopy {
         directory.join(DESCRIPTION).is_file()
     }
 
-    /// Opens the copy in `directory` for reading, also while its host runs. Its number is 0 if the directory was renamed. Blocks.
+    /// Opens the copy in `directory` for reading, also while its host runs. Its number is 0 if the
+    /// directory was renamed. Blocks.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`], [`StoreError::Io`], and [`StoreError::Format`] for the copy of a later build.
+    /// [`StoreError::Damaged`], [`StoreError::Io`], and [`StoreError::Format`] for the copy of a
+    /// later build.
     pub fn open(directory: &Path) -> Result<(Self, ReadOnlyStores), StoreError> {
         let source = Source::Directory(directory.to_owned());
         let description = read::description(&source)?;
@@ -139,7 +143,8 @@ impl ReplicaCopy {
 }
 
 impl StoredCopies {
-    /// Lists the copies in the directory of a host's store, and completes what a crash has interrupted. Blocks.
+    /// Lists the copies in the directory of a host's store, and completes what a crash has
+    /// interrupted. Blocks.
     pub(in crate::host) fn load(
         directory: Option<PathBuf>,
         catalog: &Catalog,
@@ -178,7 +183,8 @@ impl StoredCopies {
     }
 }
 
-/// Whether the replica of a pending copy runs again, or may have. No deletion is complete while its own copy is pending.
+/// Whether the replica of a pending copy runs again, or may have. No deletion is complete while its
+/// own copy is pending.
 fn is_outdated(group: GroupId, catalog: &Catalog) -> bool {
     let found = catalog.entries.iter().find(|(id, _)| *id == group);
     catalog.lost.contains(&group)

@@ -13,9 +13,10 @@
 //! set-aside/7-3.tmp/      a copy that is being written or removed
 //! ```
 //!
-//! A replica comes back with its incarnation, and so with its vote. That is safe only if the incarnation has not run since the
-//! copy was made. So the catalog record decides atomically whether the replica or the copy counts: after a crash, a pending
-//! copy is removed if the host has the replica, and kept if the replica is being deleted.
+//! A replica comes back with its incarnation, and so with its vote. That is safe only if the
+//! incarnation has not run since the copy was made. So the catalog record decides atomically
+//! whether the replica or the copy counts: after a crash, a pending copy is removed if the host has
+//! the replica, and kept if the replica is being deleted.
 
 pub(super) mod description;
 pub(super) mod job;

@@ -115,7 +115,8 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    /// Copies the directory of a store that does not open, from which the offline tools can still read the intact entries.
+    /// Copies the directory of a store that does not open, from which the offline tools can still
+    /// read the intact entries.
     pub(super) fn copy_files(&mut self, root: &Path, folder: &Path) -> Result<(), StoreError> {
         for name in content_of(&root.join(folder))? {
             self.copy_path(root, &folder.join(name))?;
@@ -136,7 +137,8 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    /// If `error` says that the machine's state is corrupt, copies its files as they are. Returns any other error.
+    /// If `error` says that the machine's state is corrupt, copies its files as they are. Returns
+    /// any other error.
     pub(super) fn copy_corrupt_state(&mut self, error: StoreError) -> Result<(), StoreError> {
         let Some(paths) = corrupt_paths(&error) else {
             return Err(error);
@@ -382,7 +384,8 @@ fn copy_log(
             if entry.follows(contents.intact) {
                 contents.intact = entry.link();
             } else if entry.index() == first && contents.snapshot.is_some() {
-                // A leader's snapshot has replaced this log, and the replica has stopped before the purge.
+                // A leader's snapshot has replaced this log, and the replica has stopped before the
+                // purge.
                 contents.last = contents.purged;
                 return Ok(());
             }

@@ -27,7 +27,8 @@ pub(super) const FILES: &str = "files";
 
 /// The free space of the disk is measured again after this many bytes.
 const MEASURE_BYTES: u64 = 1 << 20;
-/// A copy counts as this much more than its parts, for its directory. That also bounds the number of copies.
+/// A copy counts as this much more than its parts, for its directory. That also bounds the number
+/// of copies.
 pub(super) const OVERHEAD_BYTES: u64 = 16 << 10;
 
 /// All copies of a host. Several threads use it at once, each for a different copy.
@@ -103,7 +104,8 @@ impl Storage {
         }
     }
 
-    /// The time in seconds since 1970. `None` in memory, where no copy outlasts the host's own clock.
+    /// The time in seconds since 1970. `None` in memory, where no copy outlasts the host's own
+    /// clock.
     #[expect(
         clippy::disallowed_methods,
         reason = "the age of a copy must outlast a restart"
@@ -149,7 +151,8 @@ impl Storage {
         self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Fails unless the disk has room for `bytes`. They may take half of the reserve, because the original goes afterwards.
+    /// Fails unless the disk has room for `bytes`. They may take half of the reserve, because the
+    /// original goes afterwards.
     pub(super) fn check_disk(&self, bytes: u64, disk_reserve: u64) -> io::Result<()> {
         let free = self.directory.as_deref().map_or(Ok(None), free_bytes);
         match free.map_err(io::Error::other)? {

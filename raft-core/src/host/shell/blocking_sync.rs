@@ -12,8 +12,9 @@
 //!
 //! The node's thread also takes the runtime back when the log thread ends, in whatever way.
 //!
-//! Nothing else happens on the node during a write, which costs throughput as soon as there is something else to do. So without
-//! the setting, the runtime is lent only while the recent commits were [solitary](Commit::is_solitary).
+//! Nothing else happens on the node during a write, which costs throughput as soon as there is
+//! something else to do. So without the setting, the runtime is lent only while the recent commits
+//! were [solitary](Commit::is_solitary).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -54,7 +55,8 @@ struct LoanState {
 pub(super) struct RuntimeLoan {
     shared: Arc<SharedRuntime>,
     timeout: Duration,
-    /// A bit for each recent commit, which is set if that was solitary. `None` if the loan does not depend on them.
+    /// A bit for each recent commit, which is set if that was solitary. `None` if the loan does not
+    /// depend on them.
     solitary: Option<u16>,
 }
 
@@ -67,7 +69,8 @@ pub(super) struct Commit {
     pub(super) took: Duration,
 }
 
-/// The timeout if none is set, unless the heartbeat interval permits less. The node's thread wakes up once in this time.
+/// The timeout if none is set, unless the heartbeat interval permits less. The node's thread wakes
+/// up once in this time.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(5);
 /// The two thread switches that a loan saves are not a noticeable part of a longer commit.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
@@ -93,7 +96,8 @@ impl SharedRuntime {
         })
     }
 
-    /// The access for the log thread of a node with these settings. `None` if its writes must never hold up the runtime.
+    /// The access for the log thread of a node with these settings. `None` if its writes must never
+    /// hold up the runtime.
     pub(super) fn loan_for(self: &Arc<Self>, config: &Config) -> Option<RuntimeLoan> {
         match config.blocking_sync_timeout {
             Some(Duration::ZERO) => None,
@@ -115,8 +119,8 @@ impl SharedRuntime {
         }
     }
 
-    /// Runs `node` to its end, and then shuts the runtime down within `shutdown_max`. Called once, on the node's thread.
-    /// While the runtime is lent only its tasks run, and `node` does not.
+    /// Runs `node` to its end, and then shuts the runtime down within `shutdown_max`. Called once,
+    /// on the node's thread. While the runtime is lent only its tasks run, and `node` does not.
     pub(super) fn run<T>(&self, node: impl Future<Output = T>, shutdown_max: Duration) -> T {
         let mut node = pin!(node);
         let ended = loop {
@@ -140,8 +144,8 @@ impl SharedRuntime {
         ended
     }
 
-    /// Waits until a write is slow, or the log thread has ended. Frequent writes wake this thread once for each
-    /// timeout, and not once for each write.
+    /// Waits until a write is slow, or the log thread has ended. Frequent writes wake this thread
+    /// once for each timeout, and not once for each write.
     fn stand_by(&self) {
         let mut state = self.state.lock();
         while state.is_lent {
@@ -158,7 +162,8 @@ impl SharedRuntime {
         }
     }
 
-    /// Waits for `future`, and runs the tasks meanwhile unless the other thread does. `None` after the shutdown.
+    /// Waits for `future`, and runs the tasks meanwhile unless the other thread does. `None` after
+    /// the shutdown.
     fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         let runtime = self.runtime.read();
         Some(runtime.as_ref()?.block_on(future))
@@ -184,8 +189,9 @@ impl RuntimeLoan {
             .is_none_or(|solitary| solitary.count_ones() >= SOLITARY_COMMITS_MIN)
     }
 
-    /// Waits for `next`, from the end of one write to the beginning of the next one. If the write was fast, this thread
-    /// runs the runtime meanwhile. `None` if the runtime was shut down; `next` has not run then.
+    /// Waits for `next`, from the end of one write to the beginning of the next one. If the write
+    /// was fast, this thread runs the runtime meanwhile. `None` if the runtime was shut down;
+    /// `next` has not run then.
     ///
     /// `next` must end when the node has ended, because the shutdown waits for it.
     pub(super) fn between_writes<T>(&self, next: impl Future<Output = T>) -> Option<T> {

@@ -26,7 +26,8 @@ impl Claims {
         former.unwrap_or(0) != bytes
     }
 
-    /// The replicas whose claims do not fit. Small ones are served first, so that a huge one fails alone.
+    /// The replicas whose claims do not fit. Small ones are served first, so that a huge one fails
+    /// alone.
     pub(super) fn beyond(&self, mut room_bytes: u64) -> BTreeSet<ReplicaKey> {
         let claims = self.0.lock().clone();
         let mut claims = Vec::from_iter(claims);

@@ -32,7 +32,8 @@ type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
 impl HandleState {
     /// Whether the program must not get this replica.
     pub(in crate::host) fn hides(&self, replica: &ReplicaShared) -> bool {
-        // A program may take the id from a client, whose commands must not reach the cluster's directory.
+        // A program may take the id from a client, whose commands must not reach the cluster's
+        // directory.
         if replica.is_internal {
             return true;
         }

@@ -1,11 +1,13 @@
-//! Watches the free space on the disk of the node, so that the node stops taking commands before writes fail.
+//! Watches the free space on the disk of the node, so that the node stops taking commands before
+//! writes fail.
 //!
 //! A thread measures the space once in a second and tells the event loop when the disk becomes
 //! full, or has room again. It does nothing else, because the measurement may hang. Without a
 //! reserve it sleeps. The log thread asks for further measurements, because it can fill the rest of
 //! a disk in less than a second.
 //!
-//! The folders of a data directory may be on several disks. The fullest one counts, except for the decision whether a snapshot fits.
+//! The folders of a data directory may be on several disks. The fullest one counts, except for the
+//! decision whether a snapshot fits.
 //!
 //! The thread also tells each replica whether the disk has room for its [claim](super::claims).
 
@@ -44,7 +46,8 @@ pub(super) struct DiskSpace {
     reserve: Sender<Option<u64>>,
 }
 
-/// Counts the bytes that the log thread writes, and asks for measurements. The thread does not end before this is dropped.
+/// Counts the bytes that the log thread writes, and asks for measurements. The thread does not end
+/// before this is dropped.
 #[derive(Debug)]
 pub(super) struct WrittenBytes {
     unmeasured: usize,
@@ -64,8 +67,9 @@ impl WrittenBytes {
 }
 
 impl DiskSpace {
-    /// Starts the thread, unless the free space is not known. `measure_room` returns that for snapshots, and the other disks
-    /// are those of the data directory `data`. A disk with less free space than `reserve_bytes` counts as full.
+    /// Starts the thread, unless the free space is not known. `measure_room` returns that for
+    /// snapshots, and the other disks are those of the data directory `data`. A disk with less free
+    /// space than `reserve_bytes` counts as full.
     pub(super) fn watch(
         measure_room: impl Fn() -> Result<Option<u64>, StoreError> + Send + 'static,
         data: Option<PathBuf>,
@@ -150,7 +154,8 @@ impl DiskSpace {
         let _ = self.reserve.send(Some(bytes));
     }
 
-    /// Notes the bytes that a replica's restore still needs, and lets the thread measure if that is a change.
+    /// Notes the bytes that a replica's restore still needs, and lets the thread measure if that is
+    /// a change.
     pub(super) fn claim(&self, key: ReplicaKey, bytes: u64) {
         if self.claims.set(key, bytes) {
             // Fails if the thread has ended with the node.
@@ -195,7 +200,8 @@ fn known(measured: &AtomicU64) -> Option<u64> {
     (bytes != UNKNOWN).then_some(bytes)
 }
 
-/// Refills the reserve in the data directory of a host, and returns the free space for its snapshots.
+/// Refills the reserve in the data directory of a host, and returns the free space for its
+/// snapshots.
 pub(super) fn host_snapshot_room(data: &Path) -> Result<Option<u64>, StoreError> {
     let of_wal = data.join("host-snapshots");
     let snapshots = match of_wal.exists() {
@@ -205,7 +211,8 @@ pub(super) fn host_snapshot_room(data: &Path) -> Result<Option<u64>, StoreError>
     room_in(&snapshots, data, refill_and_measure(data)?)
 }
 
-/// Waits until the next measurement, and returns the reserve for it. `None` if the node has stopped.
+/// Waits until the next measurement, and returns the reserve for it. `None` if the node has
+/// stopped.
 fn next_reserve(current: u64, requests: &Receiver<Option<u64>>) -> Option<u64> {
     let first = match current {
         0 => requests.recv().ok()?,
@@ -219,8 +226,8 @@ fn next_reserve(current: u64, requests: &Receiver<Option<u64>>) -> Option<u64> {
     Some(changed.unwrap_or(current))
 }
 
-/// A full disk has room again when a quarter more than the reserve is free. Otherwise it would change its state
-/// with every write.
+/// A full disk has room again when a quarter more than the reserve is free. Otherwise it would
+/// change its state with every write.
 fn is_full(free: u64, reserve: u64, was_full: bool) -> bool {
     let limit = match was_full {
         true => reserve.saturating_add(reserve / 4),

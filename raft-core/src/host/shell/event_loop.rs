@@ -1,7 +1,7 @@
 //! The event loop: waits for input, and gives it to the [`Groups`] in turns.
 //!
-//! One task owns all replicas and everything that does not block. All other work is given to threads, at most once in each
-//! turn, and comes back as reports.
+//! One task owns all replicas and everything that does not block. All other work is given to
+//! threads, at most once in each turn, and comes back as reports.
 
 use std::sync::Arc;
 
@@ -79,7 +79,8 @@ impl EventLoop {
         }
     }
 
-    /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed (rule 7).
+    /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed
+    /// (rule 7).
     fn turn(&mut self) {
         self.set_time(self.groups.driver.clock.now());
         self.sources.take_gathered(self.now);
@@ -114,7 +115,8 @@ impl EventLoop {
         }
 
         groups.wake();
-        // Not between the requests, because the proposals of a turn become one write for each group.
+        // Not between the requests, because the proposals of a turn become one write for each
+        // group.
         groups.finish_some();
         self.work_in_place();
 

@@ -8,7 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::node::StartError;
 
-/// The time that the host's own runtime waits for remaining tasks of the transport after everything has stopped.
+/// The time that the host's own runtime waits for remaining tasks of the transport after everything
+/// has stopped.
 pub(super) const RUNTIME_END_MAX: Duration = Duration::from_secs(5);
 
 pub(in crate::host) enum Executor {
@@ -42,7 +43,8 @@ impl Executor {
         }
     }
 
-    /// Ends the host's own runtime after a failed start, which closes the sockets of its tasks. Blocks.
+    /// Ends the host's own runtime after a failed start, which closes the sockets of its tasks.
+    /// Blocks.
     pub(super) fn shut_down(self) {
         if let Self::Own(own) = self {
             own.shutdown_timeout(RUNTIME_END_MAX);

@@ -27,9 +27,11 @@ use crate::store::SnapshotStore;
 use crate::store::rng::entropy;
 use crate::transport::{Inbound, Inbox, InboxReceiver, Transport};
 
-/// The wait for any member of an existing group. It covers several of a leader's attempts to reconnect.
+/// The wait for any member of an existing group. It covers several of a leader's attempts to
+/// reconnect.
 const MEMBER_WAIT: Duration = Duration::from_secs(2);
-/// The additional wait for a leader once a member was heard, in election timeouts. This node may have been the leader.
+/// The additional wait for a leader once a member was heard, in election timeouts. This node may
+/// have been the leader.
 const ELECTION_WAIT: u32 = 10;
 /// The pause between two questions to a member, which may be lost.
 const ASK_EVERY: Duration = Duration::from_millis(250);
@@ -57,7 +59,8 @@ impl LeaderSearch {
     ) -> Result<Searched, StartError> {
         let mut reception = Reception::lone(&self.config, snapshots);
         let inbox = reception.inbox.clone();
-        // Rejects every snapshot until the event loop publishes the real term, because the stores are still being prepared.
+        // Rejects every snapshot until the event loop publishes the real term, because the stores
+        // are still being prepared.
         inbox.set_term_and_commit(Term::new(u64::MAX), LogIndex::ZERO);
         let search = async move {
             let started = self.transport.start(identity, inbox.clone());

@@ -59,8 +59,8 @@ impl Log {
         }
     }
 
-    /// Whether the thread has finished an fsync since the last call. It does not wake the event loop for that, because only a
-    /// turn can find the disk stalled, and each turn asks first.
+    /// Whether the thread has finished an fsync since the last call. It does not wake the event
+    /// loop for that, because only a turn can find the disk stalled, and each turn asks first.
     pub(super) fn has_fsynced(&self) -> bool {
         matches!(self, Self::Thread(.., fsyncs) if fsyncs.take() > 0)
     }

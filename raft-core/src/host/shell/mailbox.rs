@@ -28,7 +28,8 @@ pub(super) trait Worker: Send + 'static {
     /// The name of the part, if it panics.
     const PLACE: &'static str;
 
-    /// Does the jobs, and reports them. After an error the worker is dropped, and the replica stops.
+    /// Does the jobs, and reports them. After an error the worker is dropped, and the replica
+    /// stops.
     fn perform(&mut self, jobs: Vec<Self::Job>, context: &Context) -> Result<(), StopReason>;
 }
 
@@ -180,7 +181,8 @@ impl Worker for Box<dyn LogReader> {
     }
 }
 
-/// Drops parts of a state machine. A panic changes nothing, because its replica has stopped already.
+/// Drops parts of a state machine. A panic changes nothing, because its replica has stopped
+/// already.
 fn drop_guarded(drop_parts: impl FnOnce()) {
     let _ = catch_unwind(AssertUnwindSafe(drop_parts));
 }

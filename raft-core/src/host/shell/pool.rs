@@ -5,8 +5,9 @@
 //! waited for [`DELAY`], that thread takes it, the threads that are already running count as
 //! blocked, and the next thread stands by. So a task that hangs delays the others once.
 //!
-//! More than the [usual](PoolSize::usual) number of threads would only compete for the disk. So beyond it, a thread is added only
-//! when no task has begun for [`STUCK`], and it ends when it is idle.
+//! More than the [usual](PoolSize::usual) number of threads would only compete for the disk. So
+//! beyond it, a thread is added only when no task has begun for [`STUCK`], and it ends when it is
+//! idle.
 
 use std::collections::VecDeque;
 use std::io;

@@ -26,7 +26,8 @@ use crate::transport::{Envelope, OutboundSnapshot, Transport};
 const SCRATCH_MARGIN_BYTES: u64 = 8 << 20;
 
 pub(super) enum SnapshotJob {
-    /// Write out a view, unless the store has an intact snapshot of the same entry. Leave `free_min` bytes of the disk.
+    /// Write out a view, unless the store has an intact snapshot of the same entry. Leave
+    /// `free_min` bytes of the disk.
     Write {
         frozen: Box<Frozen>,
         free_min: u64,
@@ -40,7 +41,8 @@ pub(super) enum SnapshotJob {
     Send(Delivery),
     /// Give a state to the transport without storing it.
     SendState(Box<UnstoredState>),
-    /// Remove old snapshots, of those that end at `through` or before, except `count`: the newest, and `spared`.
+    /// Remove old snapshots, of those that end at `through` or before, except `count`: the newest,
+    /// and `spared`.
     Retain {
         count: usize,
         through: LogIndex,
@@ -136,7 +138,8 @@ impl SnapshotWorker {
         Completion::Copied(kept.map_err(|error| error.to_string()))
     }
 
-    /// Blocks until the transport has read the state. If the two views differ, the receiver's CRC check fails.
+    /// Blocks until the transport has read the state. If the two views differ, the receiver's CRC
+    /// check fails.
     fn send_state(&self, state: UnstoredState, context: &Context) {
         let UnstoredState { delivery, views } = state;
         let fail = |detail| context.complete(Completion::StateNotSent(delivery.clone(), detail));
@@ -210,8 +213,8 @@ impl SnapshotWorker {
 struct Watched<F> {
     data: Box<dyn SnapshotRead>,
     unreadable: F,
-    /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may be wrong,
-    /// and the snapshot is read again.
+    /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may
+    /// be wrong, and the snapshot is read again.
     resumes: bool,
 }
 

@@ -148,7 +148,8 @@ impl<Call> Sources<Call> {
             .take(now, REQUESTS_A_TURN, &mut self.batch.requests);
     }
 
-    /// The number of requests that wait. A batch counts as any number, because no further call will join it.
+    /// The number of requests that wait. A batch counts as any number, because no further call will
+    /// join it.
     pub(super) fn requests_waiting(&self) -> usize {
         match self.gathered.is_due() {
             true => usize::MAX,

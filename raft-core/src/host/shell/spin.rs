@@ -1,8 +1,9 @@
 //! Waits briefly for the next calls of callers that were just answered
 //! ([`Config::spin_timeout`](crate::config::Config::spin_timeout)).
 //!
-//! Many callers call again as soon as they have their answer. If the event loop sleeps meanwhile, the first of them has to
-//! wake it. That takes longer than a whole write in memory, and the others may miss the batch of the first.
+//! Many callers call again as soon as they have their answer. If the event loop sleeps meanwhile,
+//! the first of them has to wake it. That takes longer than a whole write in memory, and the others
+//! may miss the batch of the first.
 
 use std::time::Duration;
 
@@ -29,8 +30,8 @@ impl Spin {
         }
     }
 
-    /// Blocks until `arrived` returns `expected` or more, but at most for the timeout. May return at once if nothing has
-    /// arrived during the last waits.
+    /// Blocks until `arrived` returns `expected` or more, but at most for the timeout. May return
+    /// at once if nothing has arrived during the last waits.
     pub(super) fn wait(&mut self, expected: usize, mut arrived: impl FnMut() -> usize) {
         if let Some(fewer) = self.skips.checked_sub(1) {
             self.skips = fewer;

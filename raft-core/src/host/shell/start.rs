@@ -1,10 +1,12 @@
-//! Starts a host from its builder's parts, and runs it to its end. Read this file from top to bottom:
+//! Starts a host from its builder's parts, and runs it to its end. Read this file from top to
+//! bottom:
 //!
 //! 1. [`start`] gives the host a thread, and waits for the first handles.
 //! 2. [`run`] picks the runtime, and reads the stores.
 //! 3. [`serve`] runs the event loop there, and tells the caller.
 //! 4. Before that, [`assemble`] starts the transport and the threads, and makes the event loop.
-//! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not start.
+//! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not
+//!    start.
 
 use std::sync::{Arc, OnceLock};
 use std::{io, thread};
@@ -139,8 +141,8 @@ const APPLIERS: PoolSize = PoolSize::elastic(64);
 const SNAPSHOT_THREADS: PoolSize = PoolSize::elastic(2);
 const LIFECYCLE_THREADS: PoolSize = PoolSize::elastic(4);
 
-/// Starts a host on `runtime`, or on a thread of its own. `load` reads its stores, and may block. Returns the first handles
-/// as soon as the event loop is about to run.
+/// Starts a host on `runtime`, or on a thread of its own. `load` reads its stores, and may block.
+/// Returns the first handles as soon as the event loop is about to run.
 pub(in crate::host) async fn start(
     node: NodeId,
     runtime: Option<Handle>,
@@ -263,8 +265,8 @@ async fn serve(
     Ended { threads, outcome }
 }
 
-/// Starts the transport and the threads, and makes the first handles and the event loop. Called on the runtime that will run
-/// the event loop.
+/// Starts the transport and the threads, and makes the first handles and the event loop. Called on
+/// the runtime that will run the event loop.
 fn assemble(
     mut launch: Launch,
     loan: Option<RuntimeLoan>,
@@ -498,8 +500,8 @@ fn start_threads(
     Ok((pools, disk))
 }
 
-/// Returns an error to the caller of [`start`]. The stores and the transport must be dropped before, because the caller may
-/// open and bind them again at once.
+/// Returns an error to the caller of [`start`]. The stores and the transport must be dropped
+/// before, because the caller may open and bind them again at once.
 fn fail_start(caller: Caller, error: StartError) {
     tracing::error!(%error, "node not started");
     // Fails if the caller has gone.
@@ -509,7 +511,8 @@ fn fail_start(caller: Caller, error: StartError) {
 /// A host whose event loop has ended.
 struct Ended {
     threads: Threads,
-    /// The reason for the end; or the caller of [`start`] and its error, if the event loop never ran.
+    /// The reason for the end; or the caller of [`start`] and its error, if the event loop never
+    /// ran.
     outcome: Result<(StopNotifier, StopReason), (Caller, StartError)>,
 }
 

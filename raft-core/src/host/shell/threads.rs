@@ -1,4 +1,5 @@
-//! The threads of a host. They have names, their panics are reported, and they are joined at the end.
+//! The threads of a host. They have names, their panics are reported, and they are joined at the
+//! end.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,7 +17,8 @@ use crate::replica::api::error::panic_message;
 
 pub(super) type Reports = mpsc::UnboundedSender<Report>;
 
-/// Threads that end when the event loop drops their queues. A clone starts threads of the same host.
+/// Threads that end when the event loop drops their queues. A clone starts threads of the same
+/// host.
 #[derive(Clone)]
 pub(super) struct Threads {
     node: NodeId,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// The waker of one source. A source is polled until it is pending, and again after it has woken the task.
+/// The waker of one source. A source is polled until it is pending, and again after it has woken
+/// the task.
 pub(super) struct WakeFlag {
     shared: Arc<FlagWaker>,
     waker: Waker,

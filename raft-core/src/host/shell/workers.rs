@@ -97,7 +97,8 @@ pub(in crate::host) struct Workers {
 enum MachineThread {
     Pool,
     EventLoop,
-    /// It belongs to the event loop, and a snapshot thread does one job that needs the stores. Later jobs wait.
+    /// It belongs to the event loop, and a snapshot thread does one job that needs the stores.
+    /// Later jobs wait.
     Lent,
 }
 
@@ -445,7 +446,8 @@ impl Shell {
         None
     }
 
-    /// Does the jobs before the next one that needs the stores. For that one, the machine goes to a snapshot thread.
+    /// Does the jobs before the next one that needs the stores. For that one, the machine goes to a
+    /// snapshot thread.
     fn apply_in_place(&mut self, workers: &mut Workers) -> Option<Completion> {
         if workers.machine != MachineThread::EventLoop || workers.jobs.is_empty() {
             return None;
@@ -491,7 +493,8 @@ impl LifecycleTask {
 impl Task for LifecycleTask {
     fn run(&self) -> bool {
         let job = self.job.lock().take();
-        // After the end of the event loop nobody needs the result, and a start would delay the shutdown.
+        // After the end of the event loop nobody needs the result, and a start would delay the
+        // shutdown.
         if let Some(job) = job.filter(|_| !self.reports.is_closed()) {
             let _ = self.reports.send(self.perform(job));
         }

@@ -22,7 +22,8 @@ impl Files {
         Self { path, _lock: lock }
     }
 
-    /// A number that no other unfinished snapshot has, including one that has outlasted an earlier store in this directory.
+    /// A number that no other unfinished snapshot has, including one that has outlasted an earlier
+    /// store in this directory.
     pub(super) fn next_number(&self) -> u64 {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         NEXT.fetch_add(1, Ordering::Relaxed)
@@ -80,7 +81,8 @@ impl Files {
             names.retain(|name| name.ends_with(FINISHED));
             names.sort_by(|one, other| other.cmp(one));
             let described = Vec::from_iter(names.iter().map(|name| self.describe(name)));
-            // A different thread may have removed a snapshot meanwhile, for a newer one that these names lack.
+            // A different thread may have removed a snapshot meanwhile, for a newer one that these
+            // names lack.
             let mut results = names.iter().zip(&described);
             if !results.any(|(name, result)| result.is_err() && is_gone(name)) {
                 return Ok(described);

@@ -7,10 +7,11 @@
 //!  trailer: | size (8) | crc32c of the data (4) | check (4) |
 //! ```
 //!
-//! The first `check` is the crc32c of everything before it. The second covers the first check, the size and
-//! the checksum of the data, so the header of one snapshot does not fit the trailer of another. Only the
-//! magic and the version have their place in every version, so the version is judged before any checksum. An
-//! unknown version is corruption only if the first check holds with a known version in its place.
+//! The first `check` is the crc32c of everything before it. The second covers the first check, the
+//! size and the checksum of the data, so the header of one snapshot does not fit the trailer of
+//! another. Only the magic and the version have their place in every version, so the version is
+//! judged before any checksum. An unknown version is corruption only if the first check holds with
+//! a known version in its place.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
@@ -56,8 +57,8 @@ pub(super) fn trailer(head_check: u32, size: u64, checksum: u32) -> Vec<u8> {
     trailer
 }
 
-/// Opens a finished snapshot, and verifies everything but its data. The file is then at the first byte of
-/// the data.
+/// Opens a finished snapshot, and verifies everything but its data. The file is then at the first
+/// byte of the data.
 pub(super) fn open(path: &Path) -> Result<(SnapshotMeta, BufReader<File>), StoreError> {
     let place = path.display().to_string();
     let file = File::open(path).map_err(StoreError::reading(&place))?;

@@ -2,8 +2,8 @@
 //! records the size and checksum of the data so far, and the data is kept up to the last mark that
 //! matches.
 //!
-//! This module works on readers and writers. `partial` describes the layout and keeps it in files; the
-//! simulator keeps the same in memory.
+//! This module works on readers and writers. `partial` describes the layout and keeps it in files;
+//! the simulator keeps the same in memory.
 
 use std::io::{self, ErrorKind, Read};
 

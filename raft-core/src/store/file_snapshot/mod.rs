@@ -9,8 +9,8 @@
 //!   00000000000000009000-00000000000000000004.marks    what that part must be, to be verified
 //! ```
 //!
-//! A snapshot is written to a temporary file, which is synced and renamed; then the directory is synced. So
-//! a crash leaves one of these states:
+//! A snapshot is written to a temporary file, which is synced and renamed; then the directory is
+//! synced. So a crash leaves one of these states:
 //!
 //! | crash | files found | their fate |
 //! |---|---|---|
@@ -78,8 +78,8 @@ impl FileSnapshotStore {
     fn tidied(files: Files) -> Result<Self, StoreError> {
         files.remove_unfinished()?;
         partial::remove_all_but_newest(&files)?;
-        // A killed process may have left a name that is not durable yet. From now on the node relies on the
-        // file, and may purge the log that it replaces.
+        // A killed process may have left a name that is not durable yet. From now on the node
+        // relies on the file, and may purge the log that it replaces.
         sync_directory(&files.path)?;
         Ok(Self::of(files))
     }
@@ -121,7 +121,8 @@ impl FileSnapshotStore {
     }
 }
 
-/// As [`FileSnapshotStore::open`], for a directory within one that the caller has locked. Holds no file descriptor.
+/// As [`FileSnapshotStore::open`], for a directory within one that the caller has locked. Holds no
+/// file descriptor.
 ///
 /// # Errors
 /// [`StoreError::Io`].

@@ -1,8 +1,8 @@
 //! Keeps a partly received snapshot on disk, so that a broken connection or a restart does not
 //! waste the transfer.
 //!
-//! The file of the data has the format of a finished snapshot, without the trailer. A second file has the
-//! marks. All numbers are little-endian.
+//! The file of the data has the format of a finished snapshot, without the trailer. A second file
+//! has the marks. All numbers are little-endian.
 //!
 //! ```text
 //!  0        4         4+n     8+n                   each 16 bytes
@@ -11,10 +11,10 @@
 //!  mark: | size (8) | crc32c of the data so far (4) | check (4) |
 //! ```
 //!
-//! A mark is written when the data before it was handed to the system. The system may write either file to
-//! the disk first, so neither is trusted after a restart: the data is read once, and kept through the last
-//! mark that agrees with it. Both files are synced from time to time, so that a loss of power costs a
-//! bounded amount.
+//! A mark is written when the data before it was handed to the system. The system may write either
+//! file to the disk first, so neither is trusted after a restart: the data is read once, and kept
+//! through the last mark that agrees with it. Both files are synced from time to time, so that a
+//! loss of power costs a bounded amount.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Seek, SeekFrom, Write};
@@ -166,7 +166,8 @@ impl Partial {
     }
 }
 
-/// Keeps the newest partly received snapshot, unless a finished one is as new, and removes the others.
+/// Keeps the newest partly received snapshot, unless a finished one is as new, and removes the
+/// others.
 pub(super) fn remove_all_but_newest(files: &Files) -> Result<(), StoreError> {
     let mut found = leftovers(files)?;
     found.sort_by_key(|id| (id.index, id.term));

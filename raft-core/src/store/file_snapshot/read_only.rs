@@ -9,8 +9,8 @@ use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::store::support::lock::DirectoryLock;
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
-/// The snapshots of a [`FileSnapshotStore`], for reading. Unfinished files, which that store would remove
-/// when it is opened, stay. Every call that writes is rejected.
+/// The snapshots of a [`FileSnapshotStore`], for reading. Unfinished files, which that store would
+/// remove when it is opened, stay. Every call that writes is rejected.
 #[derive(Debug)]
 pub struct ReadOnlySnapshots {
     place: String,
@@ -37,7 +37,8 @@ impl ReadOnlySnapshots {
         Ok(Self { place, store })
     }
 
-    /// The snapshots in `directory`, which a running node may have open. It may remove one before that is opened.
+    /// The snapshots in `directory`, which a running node may have open. It may remove one before
+    /// that is opened.
     pub(crate) fn without_lock(directory: PathBuf) -> Self {
         let place = directory.display().to_string();
         let files = Files::new(directory, DirectoryLock::inherited());

@@ -16,8 +16,8 @@ pub(super) struct ReceivingSink {
 }
 
 impl ReceivingSink {
-    /// Takes over from an earlier attempt that may not have ended. Its connection must be dead, or the
-    /// sender would not have begun again.
+    /// Takes over from an earlier attempt that may not have ended. Its connection must be dead, or
+    /// the sender would not have begun again.
     pub(super) fn begin(
         directory: Arc<Directory>,
         meta: &SnapshotMeta,

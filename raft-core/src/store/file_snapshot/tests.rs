@@ -280,7 +280,8 @@ fn a_part_is_kept_to_the_byte_through_a_break_and_a_restart() {
 fn a_part_is_gone_on_with_only_as_far_as_it_is_intact() {
     let data = pattern(4 * MIB);
     let meta = announced(9, &data);
-    // The change that was made to the files while the process was down, and the bytes that remain valid.
+    // The change that was made to the files while the process was down, and the bytes that remain
+    // valid.
     type Change = fn(&mut Vec<u8>);
     let cases: [(&str, Change, usize); 7] = [
         (".part", |bytes| bytes[MIB + 500_000] ^= 1, MIB),

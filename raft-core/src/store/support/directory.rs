@@ -10,8 +10,8 @@ use crate::store::StoreError;
 
 /// Makes the names in `directory` durable, for files that were created, renamed or removed there.
 ///
-/// An fsync of a file does not make its name durable. Does nothing where directories cannot be synced (not on
-/// Unix); there the file system itself orders the changes of names.
+/// An fsync of a file does not make its name durable. Does nothing where directories cannot be
+/// synced (not on Unix); there the file system itself orders the changes of names.
 ///
 /// # Errors
 /// [`StoreError::Io`]; final, like every failed fsync.
@@ -27,8 +27,9 @@ pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The number of bytes that this process can still write on the disk of `directory`. `None` if the system is not
-/// Linux, or if the file system reports no size. Most quotas do not show in this number.
+/// The number of bytes that this process can still write on the disk of `directory`. `None` if the
+/// system is not Linux, or if the file system reports no size. Most quotas do not show in this
+/// number.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -56,8 +57,8 @@ pub fn file_bytes(file: &fs::Metadata) -> u64 {
     file.len().max(allocated)
 }
 
-/// Puts a finished file, or a finished directory of files, in place durably: syncs `aside`, renames it to
-/// `name`, and syncs the directory around it.
+/// Puts a finished file, or a finished directory of files, in place durably: syncs `aside`, renames
+/// it to `name`, and syncs the directory around it.
 ///
 /// A crash leaves either `aside` alone, which must be ignored, or the whole under its name.
 ///
@@ -98,8 +99,8 @@ pub fn private_directory() -> DirBuilder {
     builder
 }
 
-/// Creates `directory` and its missing parents, and makes each new name durable. On Unix they get mode 0700, so that other
-/// users cannot read the data. A directory that exists keeps its mode.
+/// Creates `directory` and its missing parents, and makes each new name durable. On Unix they get
+/// mode 0700, so that other users cannot read the data. A directory that exists keeps its mode.
 ///
 /// # Errors
 /// [`StoreError::Io`], and [`StoreError::Misuse`] for a symbolic link whose target is missing.
@@ -123,7 +124,8 @@ pub fn create_directory(directory: &Path) -> Result<(), StoreError> {
     sync_directory(parent)
 }
 
-/// Rejects a symbolic link whose target is missing. That is not corruption: the data may be intact on a disk that is not mounted.
+/// Rejects a symbolic link whose target is missing. That is not corruption: the data may be intact
+/// on a disk that is not mounted.
 pub(super) fn reject_dangling_link(path: &Path) -> Result<(), StoreError> {
     let (Ok(target), Ok(false)) = (path.read_link(), path.try_exists()) else {
         return Ok(());

@@ -1,14 +1,15 @@
 //! Keeps an older build from mistaking a newer build's data for corruption. A data directory's
 //! format version is in the name of an empty file in it, such as `raft-format-2`.
 //!
-//! The directory's lock looks at this name first, so files of a later build are never judged by this
-//! build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave half of it. A
-//! directory without such a file is new, or has format 1 or 2, which this build reads. A build that stores
-//! anything else must make its own file durable first.
+//! The directory's lock looks at this name first, so files of a later build are never judged by
+//! this build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave
+//! half of it. A directory without such a file is new, or has format 1 or 2, which this build
+//! reads. A build that stores anything else must make its own file durable first.
 //!
 //! Format 3 is the write-ahead log of a host. Only its own store opens it.
 //!
-//! A migration marks its directories with names of the same form, so that earlier builds reject them too.
+//! A migration marks its directories with names of the same form, so that earlier builds reject
+//! them too.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -22,10 +23,12 @@ const HOST_VERSION: &str = "3";
 
 /// Marks the directory that a host has left. The file contains the path of the new one.
 pub const MIGRATED_FILE: &str = "raft-format-migrated";
-/// Marks a directory into which a node or a host is being copied. The file contains the path of the original.
+/// Marks a directory into which a node or a host is being copied. The file contains the path of the
+/// original.
 pub const UNFINISHED_FILE: &str = "raft-format-unfinished";
 
-/// Rejects a directory whose format this build does not know, and that of a host unless `is_host`. Writes nothing.
+/// Rejects a directory whose format this build does not know, and that of a host unless `is_host`.
+/// Writes nothing.
 pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     let listed = match fs::read_dir(directory) {
@@ -66,7 +69,8 @@ pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Records this build's format in a locked directory. Needs no fsync, because a missing file means the same.
+/// Records this build's format in a locked directory. Needs no fsync, because a missing file means
+/// the same.
 ///
 /// # Errors
 /// [`StoreError::Io`], but not for a full disk: a node must be able to start there.

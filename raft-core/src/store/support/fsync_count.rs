@@ -1,6 +1,7 @@
 //! Keeps a slow but working disk from counting as stalled, by counting the fsyncs within a commit.
 //!
-//! A commit can take several fsyncs, for example if it begins a file. Each of them shows that the disk has not stalled.
+//! A commit can take several fsyncs, for example if it begins a file. Each of them shows that the
+//! disk has not stalled.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ impl FsyncCount {
         ATTACHED.set(Some(self.clone()));
     }
 
-    /// The number of fsyncs since the last call. One that several layers have noted counts several times.
+    /// The number of fsyncs since the last call. One that several layers have noted counts several
+    /// times.
     pub fn take(&self) -> u64 {
         self.0.swap(0, Ordering::Relaxed)
     }

@@ -9,8 +9,8 @@ use super::folders::moves::finish_moves;
 use super::folders::owner::{claim_log, lock_folders};
 use crate::store::StoreError;
 
-/// Exclusive ownership of a directory, against other processes and other stores of this process. The system
-/// releases it when the value is dropped or the process dies.
+/// Exclusive ownership of a directory, against other processes and other stores of this process.
+/// The system releases it when the value is dropped or the process dies.
 #[derive(Debug)]
 pub struct DirectoryLock {
     /// The lock file, and the folders that have their own disks.
@@ -18,12 +18,14 @@ pub struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    /// Takes the directory by locking the file `lock` in it, and the folders of a store that are links or mount points.
+    /// Takes the directory by locking the file `lock` in it, and the folders of a store that are
+    /// links or mount points.
     ///
     /// # Errors
     /// [`StoreError::InUse`] if it has an owner, [`StoreError::Io`] if the file cannot be locked.
-    /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read; nothing is
-    /// written then. [`StoreError::Misuse`] if its log is a link to that of a different data directory.
+    /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read;
+    /// nothing is written then. [`StoreError::Misuse`] if its log is a link to that of a different
+    /// data directory.
     pub fn acquire(directory: &Path) -> Result<Self, StoreError> {
         directory_format::check(directory, false)?;
         Self::take(directory)
@@ -61,8 +63,9 @@ impl DirectoryLock {
         }
     }
 
-    /// Keeps owners out of the directory while a tool reads it. Other tools may read it at the same time.
-    /// Writes nothing: a directory without the lock file, such as a copy, has no owner to keep out.
+    /// Keeps owners out of the directory while a tool reads it. Other tools may read it at the same
+    /// time. Writes nothing: a directory without the lock file, such as a copy, has no owner to
+    /// keep out.
     ///
     /// # Errors
     /// As [`DirectoryLock::acquire`].
@@ -113,8 +116,8 @@ pub fn share_host_directory(directory: &Path) -> Result<DirectoryLock, StoreErro
 }
 
 impl Drop for DirectoryLock {
-    /// The lock is released explicitly, because closing the file is not enough: a child process that
-    /// another thread is just starting shares the open file until it runs its own program.
+    /// The lock is released explicitly, because closing the file is not enough: a child process
+    /// that another thread is just starting shares the open file until it runs its own program.
     fn drop(&mut self) {
         // The lock file comes last, so that the next owner finds the folders free.
         for file in self.files.iter().rev() {

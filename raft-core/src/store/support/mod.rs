@@ -1,5 +1,5 @@
-//! Building blocks for stores on files and databases: directories, small records, write buffering, and the
-//! detection of lost writes. The contracts in the parent module do not depend on them.
+//! Building blocks for stores on files and databases: directories, small records, write buffering,
+//! and the detection of lost writes. The contracts in the parent module do not depend on them.
 
 pub(crate) mod directory;
 pub(crate) mod directory_format;

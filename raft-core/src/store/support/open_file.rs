@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::store::StoreError;
 
-/// The path of an open file, and the file's identity. Writes to a deleted file succeed, and are lost when it is closed.
+/// The path of an open file, and the file's identity. Writes to a deleted file succeed, and are
+/// lost when it is closed.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     path: PathBuf,

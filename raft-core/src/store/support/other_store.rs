@@ -1,7 +1,7 @@
 //! Recognises the data directory of a different kind of store.
 //!
-//! To a store that finds its own files missing, such a directory looks new or corrupt. Either way it would open empty, and the
-//! node would run without its votes and entries.
+//! To a store that finds its own files missing, such a directory looks new or corrupt. Either way
+//! it would open empty, and the node would run without its votes and entries.
 
 use std::path::Path;
 
@@ -25,11 +25,13 @@ const NEUTRAL_PREFIXES: [&str; 6] = [
     "host-snapshots",
 ];
 
-/// Rejects a data directory that holds one of this project's stores, unless it has `own`, the file or folder with the log of
-/// the calling store. An empty folder counts as missing. A store calls this first whenever it is opened. It writes nothing.
+/// Rejects a data directory that holds one of this project's stores, unless it has `own`, the file
+/// or folder with the log of the calling store. An empty folder counts as missing. A store calls
+/// this first whenever it is opened. It writes nothing.
 ///
 /// # Errors
-/// [`StoreError::Misuse`], which names `migrate`, or a folder that is a symbolic link whose target is missing; [`StoreError::Io`].
+/// [`StoreError::Misuse`], which names `migrate`, or a folder that is a symbolic link whose target
+/// is missing; [`StoreError::Io`].
 pub fn reject_other_store(directory: &Path, own: &str) -> Result<(), StoreError> {
     let names = names_in(directory)?;
     for name in COMMON_FOLDERS {
@@ -49,8 +51,9 @@ pub fn reject_other_store(directory: &Path, own: &str) -> Result<(), StoreError>
     Ok(())
 }
 
-/// As [`reject_other_store`], and also rejects a store that is [not one of this project's](has_foreign_store), and an empty
-/// folder `own` whose disk may not be mounted. Only for a store that records its format as soon as it has locked the directory.
+/// As [`reject_other_store`], and also rejects a store that is [not one of this
+/// project's](has_foreign_store), and an empty folder `own` whose disk may not be mounted. Only for
+/// a store that records its format as soon as it has locked the directory.
 ///
 /// # Errors
 /// As [`reject_other_store`].
@@ -63,8 +66,8 @@ pub fn reject_any_other_store(directory: &Path, own: &str) -> Result<(), StoreEr
     reject_unmounted(directory, own)
 }
 
-/// Whether a store without a format file has locked the directory, and has left files there. Without a lock, the files are
-/// taken for the application's.
+/// Whether a store without a format file has locked the directory, and has left files there.
+/// Without a lock, the files are taken for the application's.
 ///
 /// # Errors
 /// [`StoreError::Io`].

@@ -1,6 +1,7 @@
 //! Writes a large file in slices, so that the log on the same disk gets a turn after each.
 //!
-//! Otherwise the system would write many mebibytes at once, and a commit of the log would wait for all of them.
+//! Otherwise the system would write many mebibytes at once, and a commit of the log would wait for
+//! all of them.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -27,7 +28,8 @@ impl<F: SyncData> PacedFile<F> {
         }
     }
 
-    /// Makes all written bytes durable. After an error they may be lost, even if a later call succeeds.
+    /// Makes all written bytes durable. After an error they may be lost, even if a later call
+    /// succeeds.
     pub(crate) fn sync_data(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         self.unsynced_bytes = 0;

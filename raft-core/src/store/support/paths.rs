@@ -43,7 +43,8 @@ pub fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
     Ok(names)
 }
 
-/// Durably moves a file or a directory. The new name is fsynced first, so that a crash cannot lose both.
+/// Durably moves a file or a directory. The new name is fsynced first, so that a crash cannot lose
+/// both.
 ///
 /// # Errors
 /// [`StoreError::Io`].

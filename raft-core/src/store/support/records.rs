@@ -1,5 +1,5 @@
-//! The small records that a store on a database keeps beside its entries: one of the whole store, and two
-//! of each group.
+//! The small records that a store on a database keeps beside its entries: one of the whole store,
+//! and two of each group.
 //!
 //! | name | value |
 //! |---|---|
@@ -7,9 +7,9 @@
 //! | [`log_name`] | the last purged link and the last link |
 //! | [`stable_name`] | all stable records |
 //!
-//! Each value is followed by a crc32c over its name and its bytes. So every read notices a value that was
-//! altered, or stored under a different name. All records exist from the creation of the store on, so a missing
-//! one is corruption and never "not yet set". Numbers are little-endian.
+//! Each value is followed by a crc32c over its name and its bytes. So every read notices a value
+//! that was altered, or stored under a different name. All records exist from the creation of the
+//! store on, so a missing one is corruption and never "not yet set". Numbers are little-endian.
 
 use std::collections::BTreeMap;
 
@@ -86,8 +86,8 @@ pub fn encode_store(version: u32, commits: u64) -> Vec<u8> {
 /// The number of commits in the value of [`STORE`].
 ///
 /// # Errors
-/// [`StoreError::Damaged`], and [`StoreError::Format`] if the intact record has a different version than
-/// `known`.
+/// [`StoreError::Damaged`], and [`StoreError::Format`] if the intact record has a different version
+/// than `known`.
 pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, StoreError> {
     let mut rest = unseal(place, STORE, sealed)?;
     let version = rest.try_get_u32_le().unwrap_or(0);

@@ -1,18 +1,21 @@
 //! Lets a node on a full disk still vote, purge and restart. It holds some disk space in the
 //! directory `reserve`, and releases that when a write fails for lack of space.
 //!
-//! The free space that the system reports is not enough to rely on. It does not show most quotas, another program can
-//! take it at any moment, and a copy-on-write file system needs new space even to overwrite a file. So the reserve is
-//! real: files with allocated space and no content that matters.
+//! The free space that the system reports is not enough to rely on. It does not show most quotas,
+//! another program can take it at any moment, and a copy-on-write file system needs new space even
+//! to overwrite a file. So the reserve is real: files with allocated space and no content that
+//! matters.
 //!
 //! | file | size | released for |
 //! |---|---|---|
 //! | `0` | 16 MiB | any write: the commands that were accepted before the node knew that the disk is full |
 //! | `1` to `4` | 1 MiB each | [small](WriteSize::Small) writes. Several files, because another program may take what one frees |
 //!
-//! Each measurement of the free space takes back the missing files. While that fails, the disk counts as full.
+//! Each measurement of the free space takes back the missing files. While that fails, the disk
+//! counts as full.
 //!
-//! A log on a disk of its own has a second reserve there. An error does not tell which disk is full, so both are given up together.
+//! A log on a disk of its own has a second reserve there. An error does not tell which disk is
+//! full, so both are given up together.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -41,12 +44,13 @@ const DIRECTORY: &str = "reserve";
 const MIB: u64 = 1 << 20;
 /// The sizes of the files, in the order in which they are given up.
 const FILE_BYTES: [u64; 5] = [16 * MIB, MIB, MIB, MIB, MIB];
-/// The reserve is taken back only if this much stays free. Otherwise the node would take the space that it has just
-/// given up, and count the disk as usable.
+/// The reserve is taken back only if this much stays free. Otherwise the node would take the space
+/// that it has just given up, and count the disk as usable.
 const MARGIN_BYTES: u64 = 8 * MIB;
 
-/// Calls `write`. While it fails for lack of space, gives up a part of the reserve in the node's directory `data`, and
-/// calls it again. So `write` must write all of its bytes again: repeating only an fsync would prove nothing.
+/// Calls `write`. While it fails for lack of space, gives up a part of the reserve in the node's
+/// directory `data`, and calls it again. So `write` must write all of its bytes again: repeating
+/// only an fsync would prove nothing.
 ///
 /// # Errors
 /// The last error of `write`.
@@ -95,7 +99,8 @@ fn holders(data: &Path) -> impl Iterator<Item = PathBuf> {
         .chain(log_reserve_holder(data))
 }
 
-/// The directory that holds the reserve for the log, if that is a folder on a different disk. It may be missing.
+/// The directory that holds the reserve for the log, if that is a folder on a different disk. It
+/// may be missing.
 pub(super) fn log_reserve_holder(data: &Path) -> Option<PathBuf> {
     let mut names = content_of(data).unwrap_or_default();
     names.retain(|name| name == "groups" || store_of(name).is_some());
@@ -127,8 +132,8 @@ fn release_in(data: &Path, size: WriteSize) -> bool {
     true
 }
 
-/// Takes the missing part of the reserve, and returns the free space as [`free_bytes`] does. Returns zero if the system
-/// reports enough space for the reserve and does not grant it.
+/// Takes the missing part of the reserve, and returns the free space as [`free_bytes`] does.
+/// Returns zero if the system reports enough space for the reserve and does not grant it.
 pub(crate) fn refill_and_measure(data: &Path) -> Result<Option<u64>, StoreError> {
     let (free, missing) = (free_bytes(data)?, missing(data));
     let needed = missing.iter().map(|(_, bytes)| bytes).sum::<u64>() + MARGIN_BYTES;
@@ -145,7 +150,8 @@ pub(crate) fn refill_and_measure(data: &Path) -> Result<Option<u64>, StoreError>
     }
 }
 
-/// As [`refill_and_measure`], for the fullest disk of a data directory that has several. `None` if it has only one.
+/// As [`refill_and_measure`], for the fullest disk of a data directory that has several. `None` if
+/// it has only one.
 pub(crate) fn refill_and_measure_several(data: &Path) -> Option<u64> {
     if on_other_disks(data).is_empty() {
         return None;
@@ -210,7 +216,8 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     if file_bytes(&file.metadata()?) >= bytes {
         return Ok(());
     }
-    // This file system allocates only what is written, and may compress or deduplicate it. ZFS is one.
+    // This file system allocates only what is written, and may compress or deduplicate it. ZFS is
+    // one.
     let mut random = Pcg64::seed_from_u64(crate::store::rng::entropy());
     let mut block = vec![0; 64 << 10];
     for _ in 0..bytes.div_ceil(block.len() as u64) {
@@ -245,7 +252,8 @@ mod system {
         }
     }
 
-    /// A copy-on-write file system frees the space of a removed file only with its next transaction.
+    /// A copy-on-write file system frees the space of a removed file only with its next
+    /// transaction.
     pub(crate) fn complete_removals(data: &Path) -> io::Result<()> {
         Ok(syncfs(File::open(data)?)?)
     }

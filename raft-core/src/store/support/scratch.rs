@@ -10,8 +10,9 @@ const MEMORY: &str = "/dev/shm";
 /// With less, tests that run side by side would report full disks. Docker's default size is 64 MiB.
 const MEMORY_FREE_BYTES_MIN: u64 = 2 << 30;
 
-/// Makes a temporary directory with `make`, which gets its parent: `TMPDIR` if that is set. Otherwise it is in memory, where
-/// an fsync takes no time, or in the system's temporary directory if the memory has too little room or may not be written.
+/// Makes a temporary directory with `make`, which gets its parent: `TMPDIR` if that is set.
+/// Otherwise it is in memory, where an fsync takes no time, or in the system's temporary directory
+/// if the memory has too little room or may not be written.
 ///
 /// # Errors
 /// The error of `make` in the last place.

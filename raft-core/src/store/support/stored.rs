@@ -13,8 +13,8 @@ use crate::store::{LogBounds, StoreError};
 /// The entry `index`, decoded from the record that the database has for it. The entry must exist.
 ///
 /// # Errors
-/// [`StoreError::Damaged`] if there is no record, if its checksums fail, or if it belongs to a different entry.
-/// [`StoreError::Format`] for an intact record that this build does not know.
+/// [`StoreError::Damaged`] if there is no record, if its checksums fail, or if it belongs to a
+/// different entry. [`StoreError::Format`] for an intact record that this build does not know.
 pub fn stored_entry(
     place: &str,
     index: LogIndex,
@@ -36,8 +36,8 @@ pub fn stored_entry(
 /// Checks that the log lies where its bounds say. `entry` reads one entry.
 ///
 /// # Errors
-/// [`StoreError::Damaged`] if the first or the last entry is missing or is a different one, and the errors of
-/// `entry`.
+/// [`StoreError::Damaged`] if the first or the last entry is missing or is a different one, and the
+/// errors of `entry`.
 pub fn check_ends<E: From<StoreError>>(
     place: &str,
     what: &str,
@@ -115,12 +115,12 @@ impl<'a> StoredRange<'a> {
         Ok(wants)
     }
 
-    /// Takes the database's next record, with the index that it is stored under. Returns false, and leaves
-    /// the record, if there is no room for it. The first record always has room.
+    /// Takes the database's next record, with the index that it is stored under. Returns false, and
+    /// leaves the record, if there is no room for it. The first record always has room.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if there is no record, if it is not the expected one, or if it does not
-    /// follow the one before it.
+    /// [`StoreError::Damaged`] if there is no record, if it is not the expected one, or if it does
+    /// not follow the one before it.
     pub fn take(&mut self, stored: Option<(LogIndex, &[u8])>) -> Result<bool, StoreError> {
         let index = self.next;
         let record = stored.filter(|(at, _)| *at == index);

@@ -14,11 +14,12 @@ use crate::store::{StoreError, Watermark, WatermarkRecord};
 
 /// Numbers and guards the commits of any database. The thread that commits owns it.
 ///
-/// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it rejects all
-/// others: the state that the failed one has left is unknown until the store is opened again. Dropping this
-/// value makes the watermark durable.
+/// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it rejects
+/// all others: the state that the failed one has left is unknown until the store is opened again.
+/// Dropping this value makes the watermark durable.
 ///
-/// A commit fails if the directory was deleted, moved or replaced, because a restart would not find it.
+/// A commit fails if the directory was deleted, moved or replaced, because a restart would not find
+/// it.
 #[derive(Debug)]
 pub struct SyncCounter {
     place: String,
@@ -40,8 +41,8 @@ pub struct SyncMark {
 }
 
 impl SyncCounter {
-    /// Continues with the counts found in the database at `place`. They must not be below the watermark,
-    /// which is then raised to them durably.
+    /// Continues with the counts found in the database at `place`. They must not be below the
+    /// watermark, which is then raised to them durably.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if commits are missing, [`StoreError::Io`].
@@ -63,8 +64,8 @@ impl SyncCounter {
         })
     }
 
-    /// Names the open file that commits are written to. Each commit then checks that this file is still at `path`. By
-    /// default it checks the watermark's file.
+    /// Names the open file that commits are written to. Each commit then checks that this file is
+    /// still at `path`. By default it checks the watermark's file.
     ///
     /// # Errors
     /// [`StoreError::Io`]. As after a failed commit, every further commit fails.
@@ -128,8 +129,8 @@ impl SyncCounter {
         Ok(changed)
     }
 
-    /// Marks the store as failed until the operation has ended, so that an early return or a panic leaves
-    /// it failed.
+    /// Marks the store as failed until the operation has ended, so that an early return or a panic
+    /// leaves it failed.
     fn begin(&mut self, operation: &'static str) -> Result<(), StoreError> {
         if mem::replace(&mut self.failed, true) {
             let source = io::Error::other("an earlier commit failed, open the store again");

@@ -57,7 +57,8 @@ pub struct WatermarkRecord {
 }
 
 impl Watermark {
-    /// Creates the file at `path` with a count of zero, durably. The caller holds the directory's lock.
+    /// Creates the file at `path` with a count of zero, durably. The caller holds the directory's
+    /// lock.
     ///
     /// # Errors
     /// [`StoreError::Io`].
@@ -223,8 +224,8 @@ fn newest_mark(file: &mut File, place: &str) -> Result<(WatermarkRecord, u64), S
     newest.ok_or_else(|| StoreError::damaged(place, "the watermark", &detail))
 }
 
-/// The mark in the slot at `at`. `None` if the slot is not intact, and the version as an error if it is
-/// unknown.
+/// The mark in the slot at `at`. `None` if the slot is not intact, and the version as an error if
+/// it is unknown.
 fn read_slot(file: &mut File, at: u64) -> io::Result<Option<Result<WatermarkRecord, u32>>> {
     let mut bytes = [0; MARK_BYTES];
     file.seek(SeekFrom::Start(at))?;

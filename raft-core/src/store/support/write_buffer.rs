@@ -7,9 +7,9 @@ use crate::entry::{Batches, Entries, Entry};
 use crate::id::{ChainLink, LogIndex};
 use crate::store::{LogBounds, StoreError};
 
-/// Keeps a log store's calls in memory until the store syncs. Then it gives the content of one atomic
-/// commit: [two ranges](WriteBuffer::removals) to remove, the [entries](WriteBuffer::entries) to insert,
-/// and the new [bounds](WriteBuffer::bounds).
+/// Keeps a log store's calls in memory until the store syncs. Then it gives the content of one
+/// atomic commit: [two ranges](WriteBuffer::removals) to remove, the
+/// [entries](WriteBuffer::entries) to insert, and the new [bounds](WriteBuffer::bounds).
 ///
 /// ```text
 ///  durable log     first ............................ last
@@ -17,8 +17,8 @@ use crate::store::{LogBounds, StoreError};
 ///                                         | entries ... | the new last
 /// ```
 ///
-/// The calls are those of [`crate::store::LogStore`]; a store that uses this buffer only reads links from its
-/// medium and commits.
+/// The calls are those of [`crate::store::LogStore`]; a store that uses this buffer only reads
+/// links from its medium and commits.
 #[derive(Debug)]
 pub struct WriteBuffer {
     durable: LogBounds,
@@ -64,7 +64,8 @@ impl WriteBuffer {
         self.entries.iter()
     }
 
-    /// The durable entries to remove: a range at the beginning and one at the end. Either may be empty.
+    /// The durable entries to remove: a range at the beginning and one at the end. Either may be
+    /// empty.
     pub fn removals(&self) -> [Range<LogIndex>; 2] {
         let Range { start, end } = self.durable.range();
         let purged = self.purged.id.index.next().clamp(start, end);
@@ -85,7 +86,8 @@ impl WriteBuffer {
         self.append_shared(&entries.iter().cloned().collect(), place)
     }
 
-    /// As [`crate::store::LogStore::append_shared`]. The buffer shares the memory of `entries`, and copies none of them.
+    /// As [`crate::store::LogStore::append_shared`]. The buffer shares the memory of `entries`, and
+    /// copies none of them.
     ///
     /// # Errors
     /// [`StoreError::Misuse`].
@@ -95,7 +97,8 @@ impl WriteBuffer {
         Ok(())
     }
 
-    /// As [`crate::store::LogStore::truncate_suffix`]. `durable_link` reads the link of a durable entry.
+    /// As [`crate::store::LogStore::truncate_suffix`]. `durable_link` reads the link of a durable
+    /// entry.
     ///
     /// # Errors
     /// [`StoreError::Purged`], and those of `durable_link`.
@@ -120,7 +123,8 @@ impl WriteBuffer {
         Ok(())
     }
 
-    /// As [`crate::store::LogStore::purge_prefix`]. `durable_link` reads the link of a durable entry.
+    /// As [`crate::store::LogStore::purge_prefix`]. `durable_link` reads the link of a durable
+    /// entry.
     ///
     /// # Errors
     /// The errors of `durable_link`.

@@ -5,29 +5,35 @@ use tokio::runtime::Handle;
 use super::driver::Driver;
 use crate::state_machine::StateMachineError;
 
-/// Makes an [`AsyncStateMachine`](crate::AsyncStateMachine) a [`TypedStateMachine`](crate::TypedStateMachine), and an
-/// [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine) a [`DurableStateMachine`](crate::DurableStateMachine). It stores
-/// nothing of its own, so a program can change between the blocking trait and the async one in a rolling upgrade.
+/// Makes an [`AsyncStateMachine`](crate::AsyncStateMachine) a
+/// [`TypedStateMachine`](crate::TypedStateMachine), and an
+/// [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine) a
+/// [`DurableStateMachine`](crate::DurableStateMachine). It stores nothing of its own, so a program
+/// can change between the blocking trait and the async one in a rolling upgrade.
 ///
 /// **Thread.** The machine's futures are polled one at a time, on the thread that applies the
 /// replica's commands. They need not be `Send`, and may block. Their timers, sockets and spawned
 /// tasks belong to your Tokio runtime, which may be single-threaded. A single-threaded runtime
 /// makes progress only while it is within `block_on`, as it is during `#[tokio::main]`.
 ///
-/// **Waiting.** A long wait delays only this replica's commands and reads: heartbeats and the other groups of a host continue.
-/// Each waiting replica occupies one of the host's [threads](crate::host#threads), so the other groups are delayed if hundreds wait at once.
-/// A leader whose machine completes nothing for 30 election timeouts transfers its leadership if a follower's machine is ahead. Never await a
-/// command or a read of the same group, because that waits for the machine.
+/// **Waiting.** A long wait delays only this replica's commands and reads: heartbeats and the other
+/// groups of a host continue. Each waiting replica occupies one of the host's
+/// [threads](crate::host#threads), so the other groups are delayed if hundreds wait at once. A
+/// leader whose machine completes nothing for 30 election timeouts transfers its leadership if a
+/// follower's machine is ahead. Never await a command or a read of the same group, because that
+/// waits for the machine.
 ///
-/// **Cost.** Each wait for a task wakes two threads, and the next command waits for that. A free lock costs neither, so a state behind
-/// a lock has more throughput than one in a task.
+/// **Cost.** Each wait for a task wakes two threads, and the next command waits for that. A free
+/// lock costs neither, so a state behind a lock has more throughput than one in a task.
 ///
-/// **Cancellation.** Each future runs to its end, also if the command's caller has gone, and a shutdown of the node waits for it.
-/// Only the end of the runtime drops it. The call, or the next one, then stops the replica with an error that says so, and the
-/// command is applied again at the next start.
+/// **Cancellation.** Each future runs to its end, also if the command's caller has gone, and a
+/// shutdown of the node waits for it. Only the end of the runtime drops it. The call, or the next
+/// one, then stops the replica with an error that says so, and the command is applied again at the
+/// next start.
 ///
-/// **Tests.** The simulator and the conformance suite call a machine from a plain `#[test]`, so create a multi-thread `Runtime`
-/// there. Its waits take real time, while the simulated time stands still.
+/// **Tests.** The simulator and the conformance suite call a machine from a plain `#[test]`, so
+/// create a multi-thread `Runtime` there. Its waits take real time, while the simulated time stands
+/// still.
 #[derive(Debug)]
 pub struct Async<M> {
     /// `None` only during the drop.

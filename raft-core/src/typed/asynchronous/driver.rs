@@ -1,4 +1,5 @@
-//! Polls a machine's futures on the calling thread, and notices the end of their runtime (rule 394).
+//! Polls a machine's futures on the calling thread, and notices the end of their runtime (rule
+//! 394).
 //!
 //! Tokio does not announce a shutdown. It first stops accepting tasks, then drops those that it
 //! has, and then lets its timers panic and its sockets fail. A replica must not take such a failure
@@ -26,9 +27,11 @@ use crate::state_machine::StateMachineError;
 
 /// Runs `future` on this thread within `runtime`, and blocks until it is complete.
 ///
-/// Use it where the library calls a plain function on one of its own threads: in a [`SnapshotView`](crate::SnapshotView), a
-/// [`DigestView`](crate::state_machine::DigestView), a [`RestoreCheck`](crate::state_machine::RestoreCheck), and
-/// [`StateMachines::open`](crate::host::StateMachines::open). Unlike `Handle::block_on`, it returns when the runtime is shut down.
+/// Use it where the library calls a plain function on one of its own threads: in a
+/// [`SnapshotView`](crate::SnapshotView), a [`DigestView`](crate::state_machine::DigestView), a
+/// [`RestoreCheck`](crate::state_machine::RestoreCheck), and
+/// [`StateMachines::open`](crate::host::StateMachines::open). Unlike `Handle::block_on`, it returns
+/// when the runtime is shut down.
 ///
 /// # Errors
 /// [`StateMachineError`] if the runtime is shut down. The future is then dropped.
@@ -91,7 +94,8 @@ impl Driver {
         }
     }
 
-    /// A result or a panic that the end of the runtime may have caused is replaced by an error, because no other replica has it.
+    /// A result or a panic that the end of the runtime may have caused is replaced by an error,
+    /// because no other replica has it.
     pub(super) fn block_on<T>(
         &self,
         future: impl Future<Output = T>,
@@ -129,7 +133,8 @@ impl Driver {
             if is_woken
                 && let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker))
             {
-                // A probe from here wakes one of the runtime's threads, which a machine that never waits should not pay for.
+                // A probe from here wakes one of the runtime's threads, which a machine that never
+                // waits should not pay for.
                 let has_ended = self.watch.has_ended() || (has_waited && self.watch.probe());
                 return Poll::Ready((!has_ended).then_some(output));
             }

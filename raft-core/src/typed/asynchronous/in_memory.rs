@@ -17,11 +17,12 @@ use crate::typed::panic::naming_async_command;
 use crate::typed::response::encode_response;
 use crate::typed::{EntryMeta, TypedStateMachine, decode_committed};
 
-/// A [`TypedStateMachine`] with `async fn`, for a state in memory behind an async lock or in a task. The contract of that trait
-/// holds, and [`Async`] says how the futures run.
+/// A [`TypedStateMachine`] with `async fn`, for a state in memory behind an async lock or in a
+/// task. The contract of that trait holds, and [`Async`] says how the futures run.
 ///
-/// **The machine must be empty at each start,** because the node then restores its snapshot and applies its log again. A state
-/// that outlives the process needs [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine).
+/// **The machine must be empty at each start,** because the node then restores its snapshot and
+/// applies its log again. A state that outlives the process needs
+/// [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine).
 ///
 /// A service takes it in `Group::of_async_machine`, and a node as `TypedAdapter(Async::new(..))`:
 ///
@@ -98,10 +99,12 @@ pub trait AsyncStateMachine: Send + 'static {
         0
     }
 
-    /// Applies one command, and returns when its effect is visible to reads. If the command is invalid, say so in the response.
+    /// Applies one command, and returns when its effect is visible to reads. If the command is
+    /// invalid, say so in the response.
     ///
-    /// The result must not depend on timing, so use no timeout and no `select!`. If something fails only on this replica, such as
-    /// a task that owns the state, panic: that stops the replica, whereas a response would let it diverge.
+    /// The result must not depend on timing, so use no timeout and no `select!`. If something fails
+    /// only on this replica, such as a task that owns the state, panic: that stops the replica,
+    /// whereas a response would let it diverge.
     async fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
 
     /// A frozen view of the state; see [`TypedStateMachine::snapshot`]. The view can await with

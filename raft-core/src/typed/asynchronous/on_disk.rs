@@ -16,9 +16,11 @@ use crate::state_machine::{
 use crate::typed::durable::{Batch, Durable, DurableError, DurableStateMachine};
 use crate::typed::records::Records;
 
-/// A [`DurableStateMachine`] with `async fn`, for a database that has an async client. The contract of that trait holds: **write
-/// the records in the same transaction as the state,** and let a database server make each commit durable. Each replica needs a
-/// database of its own, which [may have data already](DurableStateMachine#an-existing-database). [`Async`] says how the futures run.
+/// A [`DurableStateMachine`] with `async fn`, for a database that has an async client. The contract
+/// of that trait holds: **write the records in the same transaction as the state,** and let a
+/// database server make each commit durable. Each replica needs a database of its own, which [may
+/// have data already](DurableStateMachine#an-existing-database). [`Async`] says how the futures
+/// run.
 ///
 /// A service takes it in `Group::on_disk_async`, and a node from [`Durable::open_async`].
 ///
@@ -103,22 +105,24 @@ pub trait AsyncDurableStateMachine: Sized + Send + 'static {
     /// See [`DurableStateMachine::COMMAND_VERSION`].
     const COMMAND_VERSION: u16 = 0;
 
-    /// Begins a transaction, [runs](Batch::run_async) the commands in it, writes the records that this returns, and commits. See
-    /// [`DurableStateMachine::apply`].
+    /// Begins a transaction, [runs](Batch::run_async) the commands in it, writes the records that
+    /// this returns, and commits. See [`DurableStateMachine::apply`].
     ///
     /// # Errors
-    /// Any error stops the node. Return one if the database fails or times out, because a response would let this replica
-    /// diverge. If a command is invalid, say so in its response.
+    /// Any error stops the node. Return one if the database fails or times out, because a response
+    /// would let this replica diverge. If a command is invalid, say so in its response.
     async fn apply(&mut self, batch: AsyncBatch<'_, Self>) -> Result<(), DurableError>;
 
-    /// Every stored record, in any order. A new database has none. See [`DurableStateMachine::records`].
+    /// Every stored record, in any order. A new database has none. See
+    /// [`DurableStateMachine::records`].
     ///
     /// # Errors
     /// Any error fails [`Durable::open_async`], or stops the node.
     async fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError>;
 
-    /// A frozen view of the state; see [`DurableStateMachine::snapshot`]. To stream a large one, begin a read transaction here, and
-    /// read it in the view with [`block_on`](crate::typed::block_on).
+    /// A frozen view of the state; see [`DurableStateMachine::snapshot`]. To stream a large one,
+    /// begin a read transaction here, and read it in the view with
+    /// [`block_on`](crate::typed::block_on).
     ///
     /// # Errors
     /// Any error stops the node.
@@ -132,8 +136,8 @@ pub trait AsyncDurableStateMachine: Sized + Send + 'static {
         self.snapshot().await
     }
 
-    /// Replaces the whole state by a snapshot, and all records by `records`, atomically; see [`DurableStateMachine::restore`].
-    /// Reading `from` blocks no task of the runtime.
+    /// Replaces the whole state by a snapshot, and all records by `records`, atomically; see
+    /// [`DurableStateMachine::restore`]. Reading `from` blocks no task of the runtime.
     ///
     /// # Errors
     /// Any error stops the node, and must leave the former state and records.
@@ -179,7 +183,8 @@ pub type AsyncBatch<'a, M> = Batch<'a, Async<M>>;
 
 impl<M: AsyncDurableStateMachine> Durable<Async<M>> {
     /// As [`Durable::open`], for a machine whose futures use the current runtime. In a host's
-    /// [`open`](crate::host::StateMachines::open), run it with [`block_on`](crate::typed::block_on).
+    /// [`open`](crate::host::StateMachines::open), run it with
+    /// [`block_on`](crate::typed::block_on).
     ///
     /// # Errors
     /// As [`Durable::open`], and outside of a Tokio runtime.

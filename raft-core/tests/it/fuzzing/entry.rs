@@ -22,7 +22,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
     is_valid && repaired == input
 }
 
-/// The input is one stored record of format 1. Its entry keeps its checksum in a record of the current size.
+/// The input is one stored record of format 1. Its entry keeps its checksum in a record of the
+/// current size.
 fn check_first_format(input: &[u8]) -> bool {
     let mut record = input.to_vec();
     if let Some(length) = input.len().checked_sub(44) {

@@ -1,7 +1,8 @@
 //! Helpers that all fuzz targets share, including that of `raft-store-wal`. The function that a
 //! target runs on each input is its *body*.
 //!
-//! A mutated input hardly ever matches its checksums, so each body repairs them before the parser sees it.
+//! A mutated input hardly ever matches its checksums, so each body repairs them before the parser
+//! sees it.
 
 use raft_core::entry::HEADER_BYTES;
 
@@ -21,7 +22,8 @@ pub(crate) fn put_checksum(bytes: &mut [u8], at: usize, covered: std::ops::Range
 
 /// The number of bytes that the length of four bytes at `at` covers, of the `left` that are there.
 ///
-/// An odd length that is too large is corrected. An even one stays, so that the parser meets those, too.
+/// An odd length that is too large is corrected. An even one stays, so that the parser meets those,
+/// too.
 pub(crate) fn fit_length(bytes: &mut [u8], at: usize, left: usize) -> usize {
     let length = usize::try_from(number(&bytes[at..at + 4])).unwrap();
     if length > left && length % 2 == 1 {

@@ -1,4 +1,5 @@
-//! A host without threads, for the fuzz bodies. It stores its writes, applies nothing, and its messages are lost.
+//! A host without threads, for the fuzz bodies. It stores its writes, applies nothing, and its
+//! messages are lost.
 
 use std::io::Read;
 use std::time::Duration;

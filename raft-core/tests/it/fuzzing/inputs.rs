@@ -13,7 +13,8 @@ const SEED: &str = "seed-";
 /// Some inputs have found endless loops.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs `body` on `seeds` and on the files of `target`. With `REGENERATE=1`, it first writes the seeds.
+/// Runs `body` on `seeds` and on the files of `target`. With `REGENERATE=1`, it first writes the
+/// seeds.
 ///
 /// Every seed must be valid and need no repair. Otherwise the body does not know the current
 /// format, and fuzzing ends at the first checksum.

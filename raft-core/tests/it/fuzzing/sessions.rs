@@ -41,8 +41,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
     check(&repaired, &commands(requests)) && repaired == snapshot
 }
 
-/// One replica applies all commands at once. The other one restores the first one's snapshot, applies them
-/// one by one, and restarts from its records before each. The two must not differ.
+/// One replica applies all commands at once. The other one restores the first one's snapshot,
+/// applies them one by one, and restarts from its records before each. The two must not differ.
 fn check(snapshot: &[u8], commands: &[Committed]) -> bool {
     let meta = meta();
     let mut batched = Sessions::new(Echo::default());

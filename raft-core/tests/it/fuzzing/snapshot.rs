@@ -87,7 +87,8 @@ fn check_backup(directory: &Path, mut bytes: &[u8]) -> bool {
     check_received(directory, &meta, bytes) && meta == backup.snapshot
 }
 
-/// A checkpoint that is restored has its files in the new directory, and no byte that the stream lacks.
+/// A checkpoint that is restored has its files in the new directory, and no byte that the stream
+/// lacks.
 fn check_checkpoint(directory: &Path, bytes: &[u8]) -> bool {
     let mut repaired = bytes.to_vec();
     // The prefix, and the checksum after the list.

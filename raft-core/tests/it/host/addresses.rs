@@ -105,7 +105,8 @@ async fn a_new_replica_learns_the_addresses_that_its_host_has_heard_before() {
     hosts.until(is_recorded).await;
 }
 
-/// The leader believes the report, because the member has stated the same address to the leader's host.
+/// The leader believes the report, because the member has stated the same address to the leader's
+/// host.
 #[tokio::test(start_paused = true)]
 async fn a_new_replica_reports_that_its_host_has_moved() {
     let mut hosts = Hosts::unstarted(3);
@@ -133,7 +134,8 @@ async fn a_former_leader_does_not_repeat_the_reports_of_others() {
     succeeds(hosts.host(1).create(group(1), members(3)).into_future()).await;
     hosts.become_idle().await;
     hosts.shut_down(3).await;
-    // The leader records the first address. The report of the second comes too soon after that, and is then outdated.
+    // The leader records the first address. The report of the second comes too soon after that, and
+    // is then outdated.
     for (inbox, address) in [
         (&leader, "first:3"),
         (&follower, "second:3"),
@@ -148,7 +150,8 @@ async fn a_former_leader_does_not_repeat_the_reports_of_others() {
     assert_eq!(address_of(&hosts, 3).await, "first:3");
 }
 
-/// The host's own heartbeats try all known addresses in turn, because a lone node answers none of them.
+/// The host's own heartbeats try all known addresses in turn, because a lone node answers none of
+/// them.
 #[tokio::test(start_paused = true)]
 async fn a_lone_member_gets_its_messages_at_the_address_in_the_membership() {
     let mut hosts = Hosts::unstarted(1);

@@ -38,7 +38,8 @@ async fn many_groups_take_turns_within_a_hundredth_of_the_time_and_become_idle_a
         times.push(time);
     }
 
-    // Every host digests every group. Each begins its first comparison at once, so the first three are not paid for yet.
+    // Every host digests every group. Each begins its first comparison at once, so the first three
+    // are not paid for yet.
     for (paid, time) in (1..).zip(times.iter().skip(3)) {
         assert!(*time - times[0] >= 100 * paid * DIGEST, "{times:?}");
     }

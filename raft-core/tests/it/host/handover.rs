@@ -31,7 +31,8 @@ async fn a_rebalance_respects_priorities() {
     }
     hosts.become_idle().await;
     assert_eq!(succeeds(hosts.host(1).rebalance()).await, 0);
-    // A drain overrides them, and the groups become idle although their preferred voter does not lead.
+    // A drain overrides them, and the groups become idle although their preferred voter does not
+    // lead.
     assert_eq!(succeeds(hosts.host(1).drain()).await, 0);
     sleep(20 * TIMEOUT).await;
     hosts.become_idle().await;

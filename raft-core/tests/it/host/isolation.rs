@@ -1,4 +1,5 @@
-//! No group's code, old handle or input delays or stops a different group. These hosts have all their threads.
+//! No group's code, old handle or input delays or stops a different group. These hosts have all
+//! their threads.
 
 use std::io::Read;
 use std::sync::Arc;

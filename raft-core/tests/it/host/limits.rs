@@ -92,7 +92,8 @@ async fn entries_for_a_follower_that_lags_leave_the_memory_at_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_follower_that_holds_the_oldest_entries_is_compacted_without_its_leader() {
     let mut hosts = Hosts::unstarted(3);
-    // The entries stay below the limit, and the later writes exceed the sixteenth of it that causes a check.
+    // The entries stay below the limit, and the later writes exceed the sixteenth of it that causes
+    // a check.
     hosts.limits.log_bytes_max = 8 << 10;
     let hosts = hosts.and_groups(2).await;
     hosts.write(1..=1, 0..5).await;

@@ -1,5 +1,5 @@
-//! Tests of whole hosts, with stores in memory and a network within the process. Time passes only when all tasks and threads
-//! wait, except in `isolation` and `threads`.
+//! Tests of whole hosts, with stores in memory and a network within the process. Time passes only
+//! when all tasks and threads wait, except in `isolation` and `threads`.
 
 mod addresses;
 mod comparisons;

@@ -75,7 +75,8 @@ async fn a_cold_start_has_a_bounded_number_of_elections_under_way() {
     hosts.limits.campaigns_max = 4;
     // No election ends, so each keeps its permit for an election timeout.
     hosts.network.lose_when(|_| true);
-    // A blocking task stops the paused clock. Elections before the other hosts are up would need no permit.
+    // A blocking task stops the paused clock. Elections before the other hosts are up would need no
+    // permit.
     let (release, held) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || held.recv());
     hosts.start_all().await;
@@ -161,7 +162,8 @@ async fn a_write_that_waits_for_a_follower_adds_few_heartbeats() {
     hosts.holds(3, 1, 0..1).await;
 }
 
-/// Host 3 has missed a write to each of 40 groups of host 1, and is down. Host 2 leads group 41, which it shares with host 1.
+/// Host 3 has missed a write to each of 40 groups of host 1, and is down. Host 2 leads group 41,
+/// which it shares with host 1.
 async fn with_host_3_behind() -> Hosts {
     let mut hosts = Hosts::unstarted(3);
     hosts.limits.campaigns_max = 2;

@@ -175,7 +175,8 @@ async fn nothing_of_a_deleted_replica_reaches_the_next_one() {
     let host = hosts.host(3).clone();
     let discarded = tokio::spawn(async move { host.discard(group(1)).await });
     sleep(15 * TIMEOUT).await;
-    // The former machine still applies its commands, though the leader keeps sending to the replica.
+    // The former machine still applies its commands, though the leader keeps sending to the
+    // replica.
     assert_eq!(hosts.books[&3].calls(1), ["open"]);
     gate.open();
     succeeds(discarded).await.unwrap();

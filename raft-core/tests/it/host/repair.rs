@@ -90,7 +90,8 @@ async fn the_failed_attempts_of_a_repair_count_once() {
 #[tokio::test(start_paused = true)]
 async fn corrupt_replicas_stay_while_the_leader_has_no_quorum_without_them() {
     let hosts = self_repairing(3).await;
-    // The leader's invitations reach the hosts after the corruption is found, and before it steps down.
+    // The leader's invitations reach the hosts after the corruption is found, and before it steps
+    // down.
     hosts.network.lose_when(|_| true);
     let records = [(2, corrupt(&hosts, 2).await), (3, corrupt(&hosts, 3).await)];
     hosts.network.heal();

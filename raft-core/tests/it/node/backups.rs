@@ -164,7 +164,8 @@ async fn a_survivor_without_a_quorum_keeps_no_node_from_storing_the_initial_stat
     assert_eq!(cluster.book(1).lines(), lines(0..5));
 }
 
-/// The search for a leader starts the transport, whose tasks may keep the inbox for a while after it was stopped.
+/// The search for a leader starts the transport, whose tasks may keep the inbox for a while after
+/// it was stopped.
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_start_that_fails_leaves_no_store_to_the_transport() {
     let (meta, bytes) = backup_of(5).await;

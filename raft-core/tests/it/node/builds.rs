@@ -73,7 +73,8 @@ impl StateMachine for Program {
     }
 }
 
-/// Three nodes, for which the test does the part of the service. They keep no copies, so a difference stays.
+/// Three nodes, for which the test does the part of the service. They keep no copies, so a
+/// difference stays.
 struct Rollout {
     cluster: Cluster,
     ledgers: BTreeMap<u64, Arc<BuildLedger>>,
@@ -182,13 +183,15 @@ impl Rollout {
         self.comparisons.next_record().await.1
     }
 
-    /// Waits for a comparison that finds all states equal, and asserts that the comparisons then end.
+    /// Waits for a comparison that finds all states equal, and asserts that the comparisons then
+    /// end.
     async fn ends_unanimous(&mut self) {
         while !self.next_comparison().await.is_unanimous() {}
         self.becomes_idle().await;
     }
 
-    /// Waits for a comparison that outvotes only this member. On a store without a directory it stays disputed.
+    /// Waits for a comparison that outvotes only this member. On a store without a directory it
+    /// stays disputed.
     async fn outvotes(&mut self, node: u64) {
         loop {
             let verification = self.next_comparison().await;

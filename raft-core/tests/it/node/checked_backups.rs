@@ -1,4 +1,5 @@
-//! Intact backups of another kind of state machine. Neither a running group nor a new one may accept them.
+//! Intact backups of another kind of state machine. Neither a running group nor a new one may
+//! accept them.
 
 use std::io::{Cursor, Read};
 
@@ -123,8 +124,8 @@ async fn what_a_check_does_not_read_is_restored_all_the_same() {
     cluster.all_hold(&lines(100..120)).await;
 }
 
-/// The check has found nothing, or failed only because the data ended. The error names the data as the
-/// cause.
+/// The check has found nothing, or failed only because the data ended. The error names the data as
+/// the cause.
 #[cluster_test(start_paused = true)]
 async fn data_that_are_not_what_they_should_be_are_told_as_such_whatever_a_check_says() {
     let (meta, bytes) = backup_with(&lines(100..120).join("\n")).await;
@@ -201,7 +202,8 @@ async fn begin_by(
     Ok(book)
 }
 
-/// Without the check, the state would become a snapshot first, and the node could never start again.
+/// Without the check, the state would become a snapshot first, and the node could never start
+/// again.
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_group_is_not_bootstrapped_with_a_state_that_the_machine_cannot_restore() {
     let good = backup_with(&lines(100..120).join("\n")).await;
@@ -240,8 +242,8 @@ async fn what_a_check_does_not_read_is_in_the_initial_state_all_the_same() {
     }
 }
 
-/// The data end too early or too late, never end, return an error, or panic. A check that reads that far
-/// gets an error, too.
+/// The data end too early or too late, never end, return an error, or panic. A check that reads
+/// that far gets an error, too.
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever_a_check_says() {
     let (meta, bytes) = backup_with(&lines(100..120).join("\n")).await;

@@ -41,7 +41,8 @@ async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
     let ids: Vec<u64> = cluster.members.keys().copied().collect();
     for node in &ids {
         cluster.disks[node].crash();
-        // The store fails while the node is running. The node notices it at its next write, or here.
+        // The store fails while the node is running. The node notices it at its next write, or
+        // here.
         let member = cluster.members.remove(node).unwrap();
         let _ = soon(member.node().shutdown()).await;
     }
@@ -100,9 +101,9 @@ async fn a_campaign_moves_the_leadership_at_once() {
     leads(cluster.node(1)).await;
 }
 
-/// A write in an idle group wakes its leader twice, for the request and for the acknowledgements. It wakes
-/// a follower once, for the entry; the commit comes with the next heartbeat. Each node syncs once. No time
-/// passes during the test, so no heartbeat is counted.
+/// A write in an idle group wakes its leader twice, for the request and for the acknowledgements.
+/// It wakes a follower once, for the entry; the commit comes with the next heartbeat. Each node
+/// syncs once. No time passes during the test, so no heartbeat is counted.
 #[cluster_test(
     start_paused = true,
     memory = "the log thread of a real store wakes the event loop too"

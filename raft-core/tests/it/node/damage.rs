@@ -56,7 +56,8 @@ async fn snapshot(node: &Node) {
     node.status().await.unwrap();
 }
 
-/// Starts one voter, lets it take two snapshots and purge its log behind the older one, and stops it.
+/// Starts one voter, lets it take two snapshots and purge its log behind the older one, and stops
+/// it.
 async fn with_two_snapshots(directory: &Path) -> Cluster {
     let mut config = often();
     config.trailing_entries = 8;

@@ -192,7 +192,8 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
         no_space(needed - 1, needed)
     );
 
-    // Without a reserve the log accepts every entry, so only the check before the last one can reject.
+    // Without a reserve the log accepts every entry, so only the check before the last one can
+    // reject.
     cluster.config.disk_reserve = 0;
     succeeds(node.shutdown()).await;
     let book = Book::new();

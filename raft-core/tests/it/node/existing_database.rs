@@ -278,7 +278,8 @@ async fn the_database_of_a_different_member_is_rejected_although_it_fits_the_log
     assert_says(error, "its database belongs to node 1 in group");
 }
 
-/// As if two replicas had adopted one database at the same moment, and the other had committed last.
+/// As if two replicas had adopted one database at the same moment, and the other had committed
+/// last.
 #[cluster_test(start_paused = true)]
 async fn a_replica_whose_records_were_overwritten_after_the_adoption_applies_no_command() {
     let (cluster, tills) = start_all([0; 3]).await;

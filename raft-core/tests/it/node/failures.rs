@@ -82,7 +82,8 @@ async fn every_future_resolves_on_shutdown() {
     succeeds(node.shutdown()).await;
 }
 
-/// Requests in the queue of an event loop that is not running are answered, too: they were never applied.
+/// Requests in the queue of an event loop that is not running are answered, too: they were never
+/// applied.
 #[cluster_test(start_paused = true)]
 async fn what_was_queued_behind_the_shutdown_was_never_applied() {
     let cluster = Cluster::start(1).await;
@@ -202,8 +203,8 @@ async fn an_initial_member_that_was_given_another_initial_membership_takes_that_
     }
 }
 
-/// Two disks have different entries with the same index and term, as after a disk has reported a false
-/// sync. One of the two nodes stops, and no supervisor can restart it.
+/// Two disks have different entries with the same index and term, as after a disk has reported a
+/// false sync. One of the two nodes stops, and no supervisor can restart it.
 #[cluster_test(start_paused = true)]
 async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_decided() {
     let cluster = Cluster::unstarted(2);

@@ -1,4 +1,5 @@
-//! The bootstrap of running nodes, idempotent changes of the membership, and the import of a raw snapshot.
+//! The bootstrap of running nodes, idempotent changes of the membership, and the import of a raw
+//! snapshot.
 
 use std::io::{Cursor, ErrorKind};
 use std::time::Duration;

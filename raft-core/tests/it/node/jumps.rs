@@ -1,4 +1,5 @@
-//! The log jumps beyond a backup that is far ahead, so the cost of a restore does not depend on the backup's index.
+//! The log jumps beyond a backup that is far ahead, so the cost of a restore does not depend on the
+//! backup's index.
 
 use std::io::{self, Cursor};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,7 +85,8 @@ async fn a_gap_that_is_too_large_to_fill_is_rejected_with_the_member_that_cannot
     let last = async || succeeds(cluster.node(leader).status()).await.raft.last;
     let before = last().await;
 
-    // Just beyond the limit: padding keeps the paused clock still, so no timeout would end that of a huge gap.
+    // Just beyond the limit: padding keeps the paused clock still, so no timeout would end that of
+    // a huge gap.
     let index = before.index.plus((1 << 20) + 100);
     let result = succeeds(restore_from(&cluster, leader, index)).await;
     assert_matches!(

@@ -1,4 +1,5 @@
-//! A state machine that loads for long logs its progress. Each of these tests has its own process, and so its own log.
+//! A state machine that loads for long logs its progress. Each of these tests has its own process,
+//! and so its own log.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -10,7 +11,8 @@ use tokio::runtime::Handle;
 
 /// The time that a slow machine takes for a command. It exceeds the pause between two lines.
 const COMMAND_TAKES: Duration = Duration::from_secs(11);
-/// The same for a piece of a snapshot. That load begins by the real clock, which may be ahead of the paused one.
+/// The same for a piece of a snapshot. That load begins by the real clock, which may be ahead of
+/// the paused one.
 const PIECE_TAKES: Duration = Duration::from_secs(60);
 
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());

@@ -1,5 +1,5 @@
-//! Tests of `Node`. Each runs on lone nodes and on an idle group of hosts, in memory and on real stores, unless its attribute
-//! says why not.
+//! Tests of `Node`. Each runs on lone nodes and on an idle group of hosts, in memory and on real
+//! stores, unless its attribute says why not.
 
 mod addresses;
 mod backups;

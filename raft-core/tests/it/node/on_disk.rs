@@ -1,4 +1,5 @@
-//! State machines that store their state themselves, and may have stored less than they have applied.
+//! State machines that store their state themselves, and may have stored less than they have
+//! applied.
 
 use raft_core::node::Node;
 use raft_core::state_machine::StateMachine;
@@ -24,7 +25,8 @@ async fn start(cluster: &Cluster, ledger: &Ledger) -> Node {
     node
 }
 
-/// The node was killed after it had purged more of its log than the machine had made durable (rule 107).
+/// The node was killed after it had purged more of its log than the machine had made durable (rule
+/// 107).
 #[cluster_test(start_paused = true)]
 async fn a_machine_behind_the_purged_log_is_restored_and_skips_nothing() {
     let (cluster, node, ledger) = purged().await;

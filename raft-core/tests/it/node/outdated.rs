@@ -201,7 +201,8 @@ async fn a_member_waits_with_a_snapshot_that_it_cannot_use_and_keeps_its_vote() 
     cluster.book(3).begins_with(&cluster.book(1).lines()).await;
 }
 
-/// Node 4 joins with a program that is too old for the log. The change must wait until that node is upgraded.
+/// Node 4 joins with a program that is too old for the log. The change must wait until that node is
+/// upgraded.
 async fn waits_for_the_upgrade_of_node_4(change: MembershipChange) {
     let mut cluster = cluster_of([Release::New; 3]).await;
     lead(&cluster, 1).await;

@@ -283,7 +283,8 @@ async fn reads_and_administration_work_during_an_overload() {
 
 #[cluster_test(start_paused = true)]
 async fn commands_before_the_log_count_against_the_limit_and_are_never_applied_after_a_stop() {
-    // A stop waits for the machine's thread, and the paused clock for the stop. So the quorum is what stalls here.
+    // A stop waits for the machine's thread, and the paused clock for the stop. So the quorum is
+    // what stalls here.
     let (cluster, nodes) = start(each_takes(0)).await;
     let node = &nodes[0];
     let mut config = node.config();

@@ -17,7 +17,8 @@ use tokio::time::advance;
 const LAG: Duration = Duration::from_millis(200);
 const BOUNDED: ReadMode = ReadMode::Bounded { lag: LAG };
 
-/// The result of a read that needs no event loop. That runs on this thread, so it cannot answer meanwhile.
+/// The result of a read that needs no event loop. That runs on this thread, so it cannot answer
+/// meanwhile.
 fn at_once(node: &Node, mode: ReadMode) -> Option<LogIndex> {
     let read = std::pin::pin!(unconstrained(node.read_barrier(mode)));
     match read.poll(&mut Context::from_waker(Waker::noop())) {

@@ -143,8 +143,8 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     let probe = |body| entries_of(body).filter(|entries| entries.is_empty());
     others.told(3, probe).await;
 
-    // At the same time node 3 answers, so that the entries must be read, and node 2, which leads now, sends
-    // another entry in their place.
+    // At the same time node 3 answers, so that the entries must be read, and node 2, which leads
+    // now, sends another entry in their place.
     others.say(3, 2, Body::AppendAccepted { matched });
     let previous = blank.last().unwrap().link();
     let proposal = Proposal::command("c");

@@ -15,7 +15,8 @@ const LAG: ReadMode = ReadMode::Bounded {
     lag: Duration::from_millis(200),
 };
 
-/// The round trips of a read at the leader and at a follower. They are the same in an idle group and right after a write.
+/// The round trips of a read at the leader and at a follower. They are the same in an idle group
+/// and right after a write.
 async fn round_trips_of_reads(voters: u64) -> Vec<u128> {
     let mut cluster = Cluster::unstarted(voters);
     for node in 1..=voters {

@@ -74,8 +74,8 @@ async fn a_survivor_goes_on_with_new_peers_on_empty_stores() {
     }
 }
 
-/// The lost nodes return. They have a majority of their own, and elect a leader. Neither side hears the
-/// other.
+/// The lost nodes return. They have a majority of their own, and elect a leader. Neither side hears
+/// the other.
 #[cluster_test(start_paused = true)]
 async fn the_old_majority_that_comes_back_is_not_heard() {
     let (mut cluster, survivor, lost) = stopped().await;
@@ -137,8 +137,9 @@ async fn two_of_five_recover_together_and_keep_their_data() {
     assert_eq!(cluster.book(behind).lines(), cluster.book(leader).lines());
 }
 
-/// Both other nodes follow the recovery, and start before the recovered node. They are a majority of the
-/// membership that they have, but their decisions would be lost when the recovered node starts.
+/// Both other nodes follow the recovery, and start before the recovered node. They are a majority
+/// of the membership that they have, but their decisions would be lost when the recovered node
+/// starts.
 #[cluster_test(start_paused = true)]
 async fn followers_wait_for_the_recovered_node() {
     let (mut cluster, _, _) = stopped().await;
@@ -170,7 +171,8 @@ async fn followers_wait_for_the_recovered_node() {
     cluster.all_have(25).await;
 }
 
-/// The configuration of a new node still has the initial membership, and does not mention the recovery.
+/// The configuration of a new node still has the initial membership, and does not mention the
+/// recovery.
 #[cluster_test(start_paused = true)]
 async fn a_node_that_joined_a_plan_bootstraps_no_group() {
     let (mut cluster, survivor, _) = stopped().await;

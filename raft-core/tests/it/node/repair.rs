@@ -230,7 +230,8 @@ async fn corruption_that_a_running_node_reads_stops_it_and_it_comes_back() {
     cluster.all_reach(&lines(0..25)).await;
 }
 
-/// A node keeps its log and continues with a new incarnation, also after a crash between the two steps.
+/// A node keeps its log and continues with a new incarnation, also after a crash between the two
+/// steps.
 #[cluster_test(start_paused = true)]
 async fn a_new_incarnation_with_the_old_log_gets_the_vote_back() {
     for is_cut in [false, true] {

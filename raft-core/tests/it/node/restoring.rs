@@ -39,8 +39,8 @@ impl Drop for Opened {
     }
 }
 
-/// The node stops, and leaves nothing open. The snapshot is already in its store, so a machine that accepts
-/// it can continue from there.
+/// The node stops, and leaves nothing open. The snapshot is already in its store, so a machine that
+/// accepts it can continue from there.
 #[cluster_test(start_paused = true)]
 async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on() {
     let mut config = Config::default();

@@ -165,7 +165,8 @@ async fn with_purged_log(free: u64) -> (Cluster, Node) {
     cluster.config.snapshots_retained = 1;
 
     let node = start(&cluster, Durable::open(Database(state())).unwrap()).await;
-    // The snapshot at the bootstrap is a whole one, if it fits. A later entry replaces it by a placeholder.
+    // The snapshot at the bootstrap is a whole one, if it fits. A later entry replaces it by a
+    // placeholder.
     let purged = async || {
         for change in [add_learner(9), raft_test_support::remove(9)] {
             node.change_membership(change).await.unwrap();

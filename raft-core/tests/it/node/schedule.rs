@@ -27,7 +27,8 @@ impl Watched {
 
     /// Node 1 leads.
     async fn of(cluster: Cluster) -> Self {
-        // Otherwise the first comparison reads the executable, for a time that depends on the machine.
+        // Otherwise the first comparison reads the executable, for a time that depends on the
+        // machine.
         fingerprint();
 
         cluster.bootstrapped().await;
@@ -63,8 +64,8 @@ impl Watched {
         }
     }
 
-    /// Asserts the seconds at which comparisons have ended since the last call. One may be late by `delay_max`, because
-    /// the ten seconds count from the next command or election.
+    /// Asserts the seconds at which comparisons have ended since the last call. One may be late by
+    /// `delay_max`, because the ten seconds count from the next command or election.
     #[track_caller]
     fn was_compared_at(&mut self, expected: &[u64], delay_max: u64) {
         let since = std::mem::replace(&mut self.since, Instant::now());

@@ -1,4 +1,5 @@
-//! Files that a state machine writes for a snapshot keep the disk reserve, and outlive neither a failure nor a crash.
+//! Files that a state machine writes for a snapshot keep the disk reserve, and outlive neither a
+//! failure nor a crash.
 
 use std::fs;
 use std::io::{self, Read};

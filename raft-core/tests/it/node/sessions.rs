@@ -60,7 +60,8 @@ fn lose_answers_to(cluster: &Cluster, leader: u64) {
     }
 }
 
-/// The answers of the leader are lost. The next leader commits its proposals, and gets them a second time.
+/// The answers of the leader are lost. The next leader commits its proposals, and gets them a
+/// second time.
 #[cluster_test(start_paused = true)]
 async fn each_command_is_applied_once_across_a_change_of_leaders() {
     let (cluster, committed) = cluster(3).await;
@@ -189,8 +190,9 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
     assert_eq!(committed.load(Ordering::Relaxed), 1);
 }
 
-/// A lock service ran without sessions. Then all its nodes were restarted with sessions. A lock that was
-/// held was granted again, because the old commands in the log and the snapshot were ignored.
+/// A lock service ran without sessions. Then all its nodes were restarted with sessions. A lock
+/// that was held was granted again, because the old commands in the log and the snapshot were
+/// ignored.
 #[cluster_test(start_paused = true)]
 async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
     for has_snapshot in [false, true] {

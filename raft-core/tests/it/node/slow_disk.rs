@@ -45,7 +45,8 @@ impl Gated {
         Self { cluster, gates }
     }
 
-    /// Writes for this many election timeouts while these disks are slow. Returns whether the leader has stayed.
+    /// Writes for this many election timeouts while these disks are slow. Returns whether the
+    /// leader has stayed.
     async fn leader_stays(&self, timeouts: u32, slow: &[u64]) -> bool {
         let node = self.cluster.node(self.cluster.leader().await);
         let term = node.watch().borrow().term;

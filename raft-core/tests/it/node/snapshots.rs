@@ -251,7 +251,8 @@ async fn a_group_that_is_seldom_written_takes_its_snapshots_by_time() {
     }
 }
 
-/// A group of three with one line, and the inbox through which the transport of node 1 reaches its replica.
+/// A group of three with one line, and the inbox through which the transport of node 1 reaches its
+/// replica.
 async fn cluster_with_inbox() -> (Cluster, Inbox) {
     let mut cluster = Cluster::unstarted(3);
     let transport = AlteredTransport::new(cluster.network.transport(1));

@@ -159,7 +159,8 @@ impl Group {
         succeeds(purged).await.raft.purged
     }
 
-    /// Waits until the leader has read the backup up to the pause, and the node has applied all of that.
+    /// Waits until the leader has read the backup up to the pause, and the node has applied all of
+    /// that.
     async fn is_at_pause(&self, rank: usize, restore: &Paused) {
         let mut is_reached = restore.is_reached.clone();
         succeeds(is_reached.wait_for(|it| *it)).await;
@@ -300,7 +301,8 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     group.cluster.config = config;
     group.start_node(1).await;
 
-    // Once the leader replicates to it again, it cannot fall behind the purged log, and receive a checkpoint.
+    // Once the leader replicates to it again, it cannot fall behind the purged log, and receive a
+    // checkpoint.
     let is_back = |it: &Status| it.raft.peers.iter().all(|peer| peer.state == "replicate");
     known_leader(group.node(1)).await;
     succeeds(group.node(1).read_barrier(ReadMode::Linearizable)).await;

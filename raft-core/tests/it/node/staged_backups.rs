@@ -1,4 +1,5 @@
-//! Members stage a backup and try it before the state changes. Whatever fails, the group has the old state or the new one.
+//! Members stage a backup and try it before the state changes. Whatever fails, the group has the
+//! old state or the new one.
 
 use std::io::{self, Cursor, Read};
 use std::sync::mpsc;
@@ -54,7 +55,8 @@ pub(super) fn restore_from(cluster: &Cluster, leader: u64, index: LogIndex) -> C
     tokio::spawn(async move { node.restore_backup(backup, Cursor::new(bytes)).await })
 }
 
-/// Three members with the old state and disks of a known size, and their leader. A backup has several chunks.
+/// Three members with the old state and disks of a known size, and their leader. A backup has
+/// several chunks.
 pub(super) async fn group() -> (Cluster, u64) {
     let mut cluster = Cluster::unstarted(3);
     cluster.config.append_bytes_max = 64;
@@ -210,7 +212,8 @@ async fn an_empty_machine_on_disk_needs_room_for_its_new_database_too() {
     }
 }
 
-/// Such a restore can reach its end before the next heartbeat, with which members report their disks.
+/// Such a restore can reach its end before the next heartbeat, with which members report their
+/// disks.
 #[cluster_test(start_paused = true)]
 async fn even_the_smallest_restore_notices_a_follower_without_room() {
     let (cluster, leader) = group().await;
@@ -251,7 +254,8 @@ async fn shut_down(cluster: &mut Cluster, member: u64) {
     cluster.members.remove(&member);
 }
 
-/// Kills a member when the group sends its message number `step` of a restore. Returns whether there were that many.
+/// Kills a member when the group sends its message number `step` of a restore. Returns whether
+/// there were that many.
 async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
     let (mut cluster, leader) = group().await;
     let victim = (leader + rank - 1) % 3 + 1;

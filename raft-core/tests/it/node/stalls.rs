@@ -49,8 +49,8 @@ const NOBODY: u64 = 0;
 /// The `blocking_sync_timeout` with which no sync blocks the event loop.
 const OFF: Option<Duration> = Some(Duration::ZERO);
 
-/// Three nodes with threads of their own, and the disks of their logs. They have made enough fast writes for their
-/// syncs to block their event loops, if `blocking_sync_timeout` allows that.
+/// Three nodes with threads of their own, and the disks of their logs. They have made enough fast
+/// writes for their syncs to block their event loops, if `blocking_sync_timeout` allows that.
 async fn start_three(
     blocking_sync_timeout: Option<Duration>,
 ) -> (Cluster, BTreeMap<u64, Arc<Device>>) {
@@ -84,7 +84,8 @@ async fn start_three(
     (cluster, disks)
 }
 
-/// Writes a line at a leader other than `not`, and returns it. On a busy machine an election may happen in between.
+/// Writes a line at a leader other than `not`, and returns it. On a busy machine an election may
+/// happen in between.
 async fn write(cluster: &Cluster, not: u64, line: &'static str) -> u64 {
     loop {
         let leader = cluster.leader_other_than(not).await;
@@ -94,8 +95,8 @@ async fn write(cluster: &Cluster, not: u64, line: &'static str) -> u64 {
     }
 }
 
-/// The command is on a majority of disks, and the leader has applied it. So the caller gets an answer,
-/// although this node's own disk does not respond.
+/// The command is on a majority of disks, and the leader has applied it. So the caller gets an
+/// answer, although this node's own disk does not respond.
 #[cluster_test]
 async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
     let (cluster, disks) = start_three(OFF).await;
@@ -136,7 +137,8 @@ async fn hang_the_disk_of_the_leader(blocking_sync_timeout: Option<Duration>) {
     let new = write(&cluster, old, "third").await;
     let status = succeeds(cluster.node(old).status()).await;
     assert_ne!(status.raft.leadership.role, RoleName::Leader);
-    // The status tells how long the disk has not responded, and that the leadership was lost because of it.
+    // The status tells how long the disk has not responded, and that the leadership was lost
+    // because of it.
     let timeout = Config::default().election_timeout;
     let reason = status.raft.leadership.reason;
     assert_matches!(reason, LeadershipReason::DiskStalled(time) if time >= timeout);
@@ -234,8 +236,8 @@ async fn fail_a_sync_of_a_follower(blocking_sync_timeout: Option<Duration>) {
     assert_eq!(disks[&at].failures.load(Ordering::SeqCst), 0);
 }
 
-/// The node keeps its leadership, because its log works and its followers serve reads. It reports that it
-/// is overloaded.
+/// The node keeps its leadership, because its log works and its followers serve reads. It reports
+/// that it is overloaded.
 #[cluster_test(start_paused = true)]
 async fn a_machine_that_hangs_costs_no_leadership() {
     let mut config = Config::default();

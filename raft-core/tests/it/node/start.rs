@@ -128,8 +128,8 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_rejected() {
     assert_eq!(status.raft.applied, applied.id.index.next());
 }
 
-/// Far more entries than any queue of the node holds, without a snapshot. The test runs in real time,
-/// because a thread has much to do.
+/// Far more entries than any queue of the node holds, without a snapshot. The test runs in real
+/// time, because a thread has much to do.
 #[cluster_test]
 async fn a_long_log_is_replayed_in_pieces() {
     const LINES: usize = 20_000;

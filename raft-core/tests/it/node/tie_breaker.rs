@@ -1,4 +1,5 @@
-//! Two sites with a voter each, and a third voter with the lowest priority, as `docs/operate/resize.md` describes them.
+//! Two sites with a voter each, and a third voter with the lowest priority, as
+//! `docs/operate/resize.md` describes them.
 
 use raft_core::MembershipChange;
 use raft_core::config::Config;

@@ -122,8 +122,8 @@ async fn a_named_command_waits_for_a_leader_and_is_applied_once_at_any_member() 
     assert_says(&stopped, "shut down");
 }
 
-/// A later program has proposed a command without a version, and this program cannot decode it. Skipping it
-/// would make the replicas diverge.
+/// A later program has proposed a command without a version, and this program cannot decode it.
+/// Skipping it would make the replicas diverge.
 #[cluster_test(start_paused = true)]
 async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
     let mut cluster = Cluster::start_with(1, Default::default(), Book::new).await;

@@ -95,7 +95,8 @@ fn short_log() -> Config {
     config
 }
 
-/// Three nodes with three lines, of which the first nodes have these flaws. None can keep a copy, so none is healed.
+/// Three nodes with three lines, of which the first nodes have these flaws. None can keep a copy,
+/// so none is healed.
 async fn with_flaws(flaws: &[Flaw]) -> Cluster {
     let mut cluster = Cluster::unstarted(3);
     cluster.config = short_log();
@@ -414,7 +415,8 @@ async fn a_restart_repeats_no_verification() {
     verify(&cluster).await;
     let last = succeeds(cluster.node(1).read_barrier(ReadMode::Linearizable)).await;
 
-    // Node 1 replays the first entry of the verification before it learns that the findings are committed.
+    // Node 1 replays the first entry of the verification before it learns that the findings are
+    // committed.
     cluster.network.isolate(1);
     cluster.stop_node(1).await;
     cluster

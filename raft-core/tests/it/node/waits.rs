@@ -12,7 +12,8 @@ use raft_test_support::{
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-/// The bytes of a backup. The read that finds their end hangs until the sender of `released` is dropped.
+/// The bytes of a backup. The read that finds their end hangs until the sender of `released` is
+/// dropped.
 struct Stalling {
     data: Cursor<Vec<u8>>,
     /// The first read at the end only completes the last chunk.
@@ -73,7 +74,8 @@ async fn restore_own_state(node: &Node) {
     succeeds(node.restore_backup(backup, data)).await;
 }
 
-/// Waits until the restore has ended in any way. A look at the state before that would miss a switch that is still to come.
+/// Waits until the restore has ended in any way. A look at the state before that would miss a
+/// switch that is still to come.
 async fn restore_ends(node: &Node) {
     succeeds(node.wait_for(|it| it.restore.is_none())).await;
 }

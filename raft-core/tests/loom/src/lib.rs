@@ -1,4 +1,5 @@
-//! Checks the sequence lock of published reads in every interleaving, and with every reordering that loom models.
+//! Checks the sequence lock of published reads in every interleaving, and with every reordering
+//! that loom models.
 //!
 //! The words stand for an applied index and the end of a lease, which is zero without one.
 
@@ -15,8 +16,9 @@ use seqlock::SeqLock;
 const LEASE: [u64; 2] = [1, 100];
 const NO_LEASE: [u64; 2] = [2, 0];
 
-/// Runs an event loop whose node has a lease, and a reader. `send` lets the message leave that gives up the lease. The
-/// reader is checked with what it has read, and with whether it had learnt of that message before its read began.
+/// Runs an event loop whose node has a lease, and a reader. `send` lets the message leave that
+/// gives up the lease. The reader is checked with what it has read, and with whether it had learnt
+/// of that message before its read began.
 fn race(event_loop: fn(&SeqLock<2>, &dyn Fn()), check: fn(Option<[u64; 2]>, bool)) {
     loom::model(move || {
         let shared = Arc::new((SeqLock::new(), AtomicBool::new(false)));

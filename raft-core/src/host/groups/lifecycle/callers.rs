@@ -25,7 +25,8 @@ pub enum Awaited {
     Deleted,
 }
 
-/// The answer to [`Awaited::Started`] has the replica's handle, because the replica may have stopped again when the caller runs.
+/// The answer to [`Awaited::Started`] has the replica's handle, because the replica may have
+/// stopped again when the caller runs.
 pub type HostAnswer<H> = Result<Option<H>, GroupError>;
 
 /// The waiting callers. The driver keeps them, and `H` is its handle of a replica.

@@ -36,11 +36,13 @@ use crate::store::{StoreError, Stores};
 
 const PAGE_MAX: usize = 1_000;
 const NAMED_GROUPS_MAX: usize = 10;
-/// The time until an expired copy that is still needed, or whose removal has failed, is looked at again.
+/// The time until an expired copy that is still needed, or whose removal has failed, is looked at
+/// again.
 const DROP_PAUSE: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Groups<D> {
-    /// Takes over the stored copies, before any replica is deleted. Without this call, copies are kept in memory.
+    /// Takes over the stored copies, before any replica is deleted. Without this call, copies are
+    /// kept in memory.
     pub(in crate::host) fn open_copies(&mut self, mut stored: StoredCopies) {
         self.copies.storage = Arc::new(stored.storage);
         let limits = &self.settings.limits;
@@ -130,7 +132,8 @@ impl<D: Driver> Groups<D> {
         hosted.is_some_and(Hosted::has_no_data)
     }
 
-    /// The stores of a group that does not run are open: to be copied, or to be filled after they were erased.
+    /// The stores of a group that does not run are open: to be copied, or to be filled after they
+    /// were erased.
     pub(in crate::host::groups) fn on_stores_lent(
         &mut self,
         key: ReplicaKey,
@@ -289,7 +292,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Whether the copy may have the last data of its group: this host knows neither that the group works, nor that it is gone.
+    /// Whether the copy may have the last data of its group: this host knows neither that the group
+    /// works, nor that it is gone.
     fn may_be_needed(&self, copy: &ReplicaCopy) -> bool {
         if self.slots.key_of(copy.group).is_none() {
             return copy.cause != "destroyed" && self.destruction(copy.group).is_none();

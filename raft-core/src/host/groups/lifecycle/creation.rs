@@ -76,7 +76,8 @@ impl<D: Driver> Groups<D> {
         Ok(())
     }
 
-    /// Starts a replica that has lost its label with the caller's, if the caller names no member that could tell the label.
+    /// Starts a replica that has lost its label with the caller's, if the caller names no member
+    /// that could tell the label.
     pub(in crate::host) fn offer_label(&mut self, info: &GroupInfo, membership: &Membership) {
         let is_alone = membership.members().keys().eq([&self.id()]);
         let slot = self
@@ -139,7 +140,8 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host::groups) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
         let destruction = self.destruction_notice(group);
-        // An invitation would be dropped now, and repeated only much later. The next message asks again.
+        // An invitation would be dropped now, and repeated only much later. The next message asks
+        // again.
         let is_changing = slot.is_some_and(|slot| match slot.stage {
             Stage::Queued | Stage::Starting(_) => true,
             Stage::Running(_) | Stage::Stopped(_) => false,

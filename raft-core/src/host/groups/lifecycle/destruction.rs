@@ -1,7 +1,8 @@
 //! Destroys a group on all its hosts. If the group has a quorum, it commits the destruction in its
 //! log. Otherwise one member decides alone, and the others check its claim (rule 202).
 //!
-//! Either way each host keeps a tombstone, with which it answers the members that have not heard of the destruction.
+//! Either way each host keeps a tombstone, with which it answers the members that have not heard of
+//! the destruction.
 
 use tokio::sync::oneshot;
 
@@ -22,7 +23,8 @@ use crate::report::RoleName;
 /// The number of times that the leader is asked. The pauses double from an eighth of an election
 /// timeout, and add up to 16 election timeouts.
 const ATTEMPTS_MAX: u32 = 7;
-/// The number of those while no quorum is reachable. The host may just have started, and have no links yet.
+/// The number of those while no quorum is reachable. The host may just have started, and have no
+/// links yet.
 const UNREACHABLE_ATTEMPTS_MAX: u32 = 3;
 
 impl<D: Driver> Groups<D> {
@@ -158,7 +160,8 @@ impl<D: Driver> Groups<D> {
             return self.say_unknown(from, group);
         };
         let is_same_group = request.is_of(hosted.founding(), hosted.epoch);
-        // A late request may be from before the sender was removed and added again, and its caller was told that it has failed.
+        // A late request may be from before the sender was removed and added again, and its caller
+        // was told that it has failed.
         let (at, membership) = hosted.replica.raft().membership_in_force();
         if is_same_group && request.reaches(from, at, membership) {
             self.visit(hosted.key, |_, hosted| {

@@ -5,8 +5,8 @@
 //!         -> delete the machine -> mark the tombstone complete
 //! ```
 //!
-//! A crash before the tombstone leaves the replica as it was. A later one repeats the deletion, and the group is not
-//! created again in between (rule 199).
+//! A crash before the tombstone leaves the replica as it was. A later one repeats the deletion, and
+//! the group is not created again in between (rule 199).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -166,7 +166,8 @@ impl<D: Driver> Groups<D> {
             return;
         };
         let group = slot.info.id;
-        // A discard that has failed must not take effect later, when the group may need the replica.
+        // A discard that has failed must not take effect later, when the group may need the
+        // replica.
         if slot
             .tombstone
             .take_if(|tombstone| tombstone.cause == Cause::Discarded)

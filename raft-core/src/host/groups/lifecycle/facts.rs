@@ -46,7 +46,8 @@ impl<D: Driver> Groups<D> {
         deletion.is_some()
     }
 
-    /// Decides, and makes sure that no caller takes a different deletion for the destruction that it waits for.
+    /// Decides, and makes sure that no caller takes a different deletion for the destruction that
+    /// it waits for.
     fn conclude(
         &mut self,
         key: ReplicaKey,
@@ -101,7 +102,8 @@ impl<D: Driver> Groups<D> {
         let (at, in_force) = raft.membership_in_force();
         let is_empty = hosted.has_no_data() && !raft.has_lost_its_log();
 
-        // A lost record is replaced by that of any host which names this one, so it can describe a different bootstrap.
+        // A lost record is replaced by that of any host which names this one, so it can describe a
+        // different bootstrap.
         let since = match is_foreign(hosted, origin.founding()) {
             true => at,
             false => origin.since,

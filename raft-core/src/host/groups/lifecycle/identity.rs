@@ -54,7 +54,8 @@ impl<D: Driver> Groups<D> {
     ) -> Option<Message> {
         let from = message.from;
         if is_foreign(hosted, message.founding) {
-            // The core drops the message. Only the sender may know that both hosts are members, so it must report them.
+            // The core drops the message. Only the sender may know that both hosts are members, so
+            // it must report them.
             if self.has_room_for_notices(from) {
                 let own = self.introduction(hosted)?;
                 self.notify(from, hosted.group, Notice::Identity(own));
@@ -296,7 +297,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Lists a group whose record is lost. The label chooses the state machine, so the replica cannot start without it.
+    /// Lists a group whose record is lost. The label chooses the state machine, so the replica
+    /// cannot start without it.
     pub(super) fn await_label(&mut self, group: GroupId) {
         let error = GroupError::LabelLost(group);
         tracing::warn!(%error, "a replica did not start");
@@ -307,7 +309,8 @@ impl<D: Driver> Groups<D> {
             .set_stage(key, Stage::Stopped(Box::new((error.to_string(), None))));
     }
 
-    /// Restarts a replica with the label of a member, if its own is lost or was never known. Returns whether it did.
+    /// Restarts a replica with the label of a member, if its own is lost or was never known.
+    /// Returns whether it did.
     pub(super) fn learn_label(&mut self, key: ReplicaKey, theirs: &Origin) -> bool {
         let Some(slot) = self.slots.get(key).filter(|_| theirs.founding().is_some()) else {
             return false;

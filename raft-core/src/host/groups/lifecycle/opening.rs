@@ -27,7 +27,8 @@ const STEP_ALLOWANCE: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Groups<D> {
-    /// Begins to start the stored replicas, and to repeat the deletions that a crash has interrupted.
+    /// Begins to start the stored replicas, and to repeat the deletions that a crash has
+    /// interrupted.
     pub fn open(&mut self, catalog: Catalog) {
         self.agenda.may_repair = catalog.may_repair;
         self.agenda.store_directory = catalog.directory;
@@ -70,7 +71,8 @@ impl<D: Driver> Groups<D> {
         self.agenda.first_starts > 0
     }
 
-    /// Whether the replicas that have started take part in their groups. Slow ones may still be starting.
+    /// Whether the replicas that have started take part in their groups. Slow ones may still be
+    /// starting.
     pub(in crate::host) fn is_serving(&self) -> bool {
         self.opening == 0
     }
@@ -188,7 +190,8 @@ fn is_transient(error: &StartError) -> bool {
     }
 }
 
-/// Whether a replica may get further after a restart. The error of a state machine does not tell, so it is tried.
+/// Whether a replica may get further after a restart. The error of a state machine does not tell,
+/// so it is tried.
 fn is_transient_stop(reason: &StopReason) -> bool {
     match reason {
         StopReason::StateMachine(error) => !error.is_corruption(),

@@ -16,7 +16,8 @@ use crate::host::link::notice::{Notice, Removal};
 use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
 use crate::membership::{Membership, Peer};
 
-/// The number of groups whose members a host remembers after its own removal. A cluster's directory knows them all.
+/// The number of groups whose members a host remembers after its own removal. A cluster's directory
+/// knows them all.
 const LEFT_MAX: usize = 1_024;
 /// The number of hosts outside its own membership (*strangers*) that a replica asks at a time.
 const STRANGERS_MAX: usize = 9;
@@ -152,7 +153,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: deletes the replica if its leader's snapshot or its own log has its removal. It first answers its callers.
+    /// At the end of a turn: deletes the replica if its leader's snapshot or its own log has its
+    /// removal. It first answers its callers.
     pub(in crate::host::groups) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
         if hosted.replica.take_left_out() {
             self.delete_running_on(hosted, &Evidence::LeftOut);

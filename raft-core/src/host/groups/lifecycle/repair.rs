@@ -1,5 +1,6 @@
-//! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it again. If only the state
-//! is corrupt, the host first tries to replace that alone (`replica/startup/state_repair.rs`).
+//! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it
+//! again. If only the state is corrupt, the host first tries to replace that alone
+//! (`replica/startup/state_repair.rs`).
 //!
 //! The replica may be deleted only if the group has a quorum without it. It answers messages with
 //! `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader keeps
@@ -71,7 +72,8 @@ impl<D: Driver> Groups<D> {
         self.slots.get(key)?.tombstone.is_none().then_some(key)
     }
 
-    /// Asks `leader`, which has invited this host, whether the group can do without its replica, if that is corrupt.
+    /// Asks `leader`, which has invited this host, whether the group can do without its replica, if
+    /// that is corrupt.
     pub(super) fn ask_for_repair(&mut self, leader: NodeId, group: GroupId) {
         if let Some(key) = self.awaiting_repair(group) {
             let serial = key.serial();
@@ -108,7 +110,8 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// At the end of a turn: answers the corrupt members whose read has succeeded. The others ask again.
+    /// At the end of a turn: answers the corrupt members whose read has succeeded. The others ask
+    /// again.
     pub(in crate::host::groups) fn review_quorum_checks(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -121,7 +124,8 @@ impl<D: Driver> Groups<D> {
         if raft.leadership().role != RoleName::Leader {
             return hosted.quorum_checks.clear();
         }
-        // The next leader may undo this membership, and the one before it may need the corrupt member.
+        // The next leader may undo this membership, and the one before it may need the corrupt
+        // member.
         if !raft.has_final_membership() {
             return;
         }

@@ -6,8 +6,8 @@
 //! stop     resign -> answer the callers -> the log and the driver release it -> stopped
 //! ```
 //!
-//! A new replica's record, identity and first entry are durable before it answers anything. The record comes first, so that
-//! the machine's files have an owner after a crash.
+//! A new replica's record, identity and first entry are durable before it answers anything. The
+//! record comes first, so that the machine's files have an owner after a crash.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 
 impl<D: Driver> Groups<D> {
-    /// Makes this a lone node with this replica, and returns its members. Its first step is in the first turn.
+    /// Makes this a lone node with this replica, and returns its members. Its first step is in the
+    /// first turn.
     pub fn run_alone(&mut self, recovered: Recovered) -> Vec<Peer> {
         let info = GroupInfo::new(recovered.identity.group, "");
         let key = *self.lone.insert(self.slots.insert(info, Bytes::new()).key);

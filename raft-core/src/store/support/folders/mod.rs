@@ -61,7 +61,8 @@ pub fn content_of(folder: &Path) -> Result<Vec<String>, StoreError> {
     Ok(names)
 }
 
-/// Whether `path` is a file, or a folder with content. A move that was interrupted counts as complete.
+/// Whether `path` is a file, or a folder with content. A move that was interrupted counts as
+/// complete.
 ///
 /// # Errors
 /// [`StoreError::Misuse`] for a symbolic link whose target is missing, and [`StoreError::Io`].
@@ -94,7 +95,8 @@ pub fn is_pinned(folder: &Path) -> bool {
         && (folder.is_symlink() || has_disk_names() || is_mount_point(folder))
 }
 
-/// The path for a folder `name` whose content comes from `folder`, or will go there. It is on the same disk. Its parent may be missing.
+/// The path for a folder `name` whose content comes from `folder`, or will go there. It is on the
+/// same disk. Its parent may be missing.
 pub fn beside(folder: &Path, name: &str) -> PathBuf {
     match is_pinned(folder) {
         true => folder.join(OWN).join(name),

@@ -24,8 +24,8 @@ const COPYING: &str = "copying";
 
 /// Durably moves a file or a folder. `to` is missing or empty.
 ///
-/// If `to` is pinned, it gets the content. If `from` is pinned, its content stays on its disk, and `to` becomes a link to it. A path
-/// [`beside`] a folder needs neither a copy nor a link.
+/// If `to` is pinned, it gets the content. If `from` is pinned, its content stays on its disk, and
+/// `to` becomes a link to it. A path [`beside`] a folder needs neither a copy nor a link.
 ///
 /// # Errors
 /// [`StoreError::Io`]. The call may be repeated.
@@ -51,7 +51,8 @@ pub fn publish_folder(finished: &Path, name: &Path) -> Result<(), StoreError> {
     move_in(finished, name)
 }
 
-/// If `folder` is pinned, makes `staged` a link to an empty folder on its disk. New content for `folder` then needs no room elsewhere.
+/// If `folder` is pinned, makes `staged` a link to an empty folder on its disk. New content for
+/// `folder` then needs no room elsewhere.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -77,7 +78,8 @@ pub fn discard_staged(folder: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Creates the folder `name` of a data directory on the disk of its pinned folder `pinned`, behind a link.
+/// Creates the folder `name` of a data directory on the disk of its pinned folder `pinned`, behind
+/// a link.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -88,7 +90,8 @@ pub fn create_on_disk_of(directory: &Path, pinned: &str, name: &str) -> Result<(
     link(&directory.join(name), &target)
 }
 
-/// Durably moves the files of a folder into a different one, also across disks. A crash leaves each file in one of them, or in both.
+/// Durably moves the files of a folder into a different one, also across disks. A crash leaves each
+/// file in one of them, or in both.
 ///
 /// # Errors
 /// [`StoreError::Io`]. The call may be repeated.
@@ -107,7 +110,8 @@ pub fn move_files(from: &Path, to: &Path) -> Result<(), StoreError> {
     sync_directory(from)
 }
 
-/// Durably moves a file out of one of a data directory's folders. If that is pinned, the file stays on its disk, and `to` becomes a link.
+/// Durably moves a file out of one of a data directory's folders. If that is pinned, the file stays
+/// on its disk, and `to` becomes a link.
 pub(crate) fn set_file_aside(file: &Path, to: &Path) -> Result<(), StoreError> {
     let folders = file.ancestors().skip(1);
     let folder = folders.take_while(|folder| !to.starts_with(folder)).last();

@@ -1,4 +1,5 @@
-//! Keeps two data directories from using one pinned folder. A copy of a data directory may have the links of the original.
+//! Keeps two data directories from using one pinned folder. A copy of a data directory may have the
+//! links of the original.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -45,7 +46,8 @@ pub(crate) fn lock_folders(
     Ok(())
 }
 
-/// Records `data` as the owner of its pinned log. Fails if that belongs to a different data directory, which still leads to it.
+/// Records `data` as the owner of its pinned log. Fails if that belongs to a different data
+/// directory, which still leads to it.
 pub(crate) fn claim_log(data: &Path) -> Result<(), StoreError> {
     for name in content_of(data)? {
         let log = data.join(&name);
@@ -62,7 +64,8 @@ pub(crate) fn claim_log(data: &Path) -> Result<(), StoreError> {
             return Err(belongs_to(&owner, &log));
         }
 
-        // A full disk must not stop the start. An outdated record is harmless, because its data directory leads elsewhere.
+        // A full disk must not stop the start. An outdated record is harmless, because its data
+        // directory leads elsewhere.
         if let Err(error) = write_owner(&log, data) {
             tracing::debug!(%error, "cannot record the owner of the log");
         }

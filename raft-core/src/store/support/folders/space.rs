@@ -11,7 +11,8 @@ use crate::store::support::names::{ACTIVE, FIRST_STATE, is_store_folder};
 /// The folders for the files of state machines, and for the copies of deleted replicas.
 const NODE_FOLDERS: [&str; 2] = ["states", "set-aside"];
 
-/// The free space on the fullest of the disks of a data directory, in bytes. `None` as for [`free_bytes`].
+/// The free space on the fullest of the disks of a data directory, in bytes. `None` as for
+/// [`free_bytes`].
 pub fn least_free_bytes(data: &Path) -> Option<u64> {
     fullest_disk(data).map(|(free, _)| free)
 }
@@ -25,7 +26,8 @@ pub(crate) fn fullest_disk(data: &Path) -> Option<(u64, PathBuf)> {
         .min()
 }
 
-/// The folders of a data directory that are on a different disk, and to which the node itself writes.
+/// The folders of a data directory that are on a different disk, and to which the node itself
+/// writes.
 pub(crate) fn on_other_disks(data: &Path) -> Vec<PathBuf> {
     let names = content_of(data).unwrap_or_default().into_iter();
     names
@@ -45,7 +47,8 @@ fn is_state_directory(path: &Path) -> bool {
     has("lock") && (has(ACTIVE) || has(FIRST_STATE))
 }
 
-/// The free space for new snapshots in the folder `snapshots`, given that on the disk of the data directory.
+/// The free space for new snapshots in the folder `snapshots`, given that on the disk of the data
+/// directory.
 pub(crate) fn room_in(
     snapshots: &Path,
     data: &Path,
@@ -57,9 +60,9 @@ pub(crate) fn room_in(
     }
 }
 
-/// The size of the files in `directory`, in the directories within, and in those to which it has links. Files that are removed
-/// meanwhile may be missing.
-/// A directory that this process may not read, such as `lost+found`, is not the node's and counts as empty.
+/// The size of the files in `directory`, in the directories within, and in those to which it has
+/// links. Files that are removed meanwhile may be missing. A directory that this process may not
+/// read, such as `lost+found`, is not the node's and counts as empty.
 ///
 /// # Errors
 /// [`StoreError::Io`].

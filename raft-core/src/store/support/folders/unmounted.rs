@@ -1,6 +1,7 @@
 //! Tells a log whose disk is not mounted from one that is lost.
 //!
-//! Both leave an empty folder. A repair would make the intact log useless, and a power cut may delay the mounts of all nodes at once.
+//! Both leave an empty folder. A repair would make the intact log useless, and a power cut may
+//! delay the mounts of all nodes at once.
 
 use std::path::Path;
 
@@ -10,7 +11,8 @@ use crate::store::support::directory_format::{UNFINISHED_FILE, host_format_files
 use crate::store::support::names::REBUILD_MARKER;
 use crate::store::support::paths::place;
 
-/// Rejects a data directory whose folder `log` [may be unmounted](may_be_unmounted). Writes nothing.
+/// Rejects a data directory whose folder `log` [may be unmounted](may_be_unmounted). Writes
+/// nothing.
 pub(crate) fn reject_unmounted(data: &Path, log: &str) -> Result<(), StoreError> {
     if !may_be_unmounted(data, log)? {
         return Ok(());
@@ -23,7 +25,8 @@ pub(crate) fn reject_unmounted(data: &Path, log: &str) -> Result<(), StoreError>
     Err(StoreError::misuse(place(&data.join(log)), &detail))
 }
 
-/// Whether the folder `log` of a used data directory is empty, and nothing shows that it is on the disk that it should be on.
+/// Whether the folder `log` of a used data directory is empty, and nothing shows that it is on the
+/// disk that it should be on.
 pub(super) fn may_be_unmounted(data: &Path, log: &str) -> Result<bool, StoreError> {
     let folder = data.join(log);
     if !folder.is_dir() || holds_data(&folder)? || !has_had_log(data) {
@@ -42,7 +45,8 @@ fn has_had_log(data: &Path) -> bool {
     traces.iter().any(|trace| trace.exists()) && !data.join(UNFINISHED_FILE).exists()
 }
 
-/// A bind mount of a mere folder proves nothing: a container gets one even if the disk behind that folder is not mounted.
+/// A bind mount of a mere folder proves nothing: a container gets one even if the disk behind that
+/// folder is not mounted.
 #[cfg(target_os = "linux")]
 fn is_whole_file_system(folder: &Path) -> bool {
     let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
@@ -56,7 +60,8 @@ fn is_whole_file_system(_: &Path) -> bool {
     false
 }
 
-/// The folder of a file system that is mounted at `point`, according to `mounts` (`man 5 proc_pid_mountinfo`).
+/// The folder of a file system that is mounted at `point`, according to `mounts`
+/// (`man 5 proc_pid_mountinfo`).
 #[cfg(target_os = "linux")]
 pub(super) fn root_of_mount<'a>(mounts: &'a str, point: &Path) -> Option<&'a str> {
     let point = place(point).replace(' ', "\\040");

@@ -284,7 +284,8 @@ async fn a_copy_replaces_no_replica_with_data() {
     succeeds(hosts.host(3).drop_copy(group(1), 1)).await;
 }
 
-/// Lets one host destroy group 1 while it is cut off. Host 1 leads, so it first appends the destruction.
+/// Lets one host destroy group 1 while it is cut off. Host 1 leads, so it first appends the
+/// destruction.
 async fn destroy_without_quorum(hosts: &Hosts, id: u64) {
     hosts.write(1..=1, 0..3).await;
     hosts.become_idle().await;
@@ -355,7 +356,8 @@ async fn a_replica_that_had_lost_its_label_comes_back_and_waits_for_it() {
     assert_continues(&host, &books).await;
 }
 
-/// Puts the copy of format 1 in place, which [`site_with_copy`] has written. Never change its files.
+/// Puts the copy of format 1 in place, which [`site_with_copy`] has written. Never change its
+/// files.
 fn site_with_fixture() -> Site {
     let site = Site::new();
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/copy-1");

@@ -22,7 +22,8 @@ pub(super) struct Site {
     pub(super) stores: MemoryHostStores,
     /// The index of an entry that cannot be read, or 0.
     pub(super) corrupt: Arc<AtomicU64>,
-    /// The power fails at this moment. There is one before each change of the catalog, and one after it.
+    /// The power fails at this moment. There is one before each change of the catalog, and one
+    /// after it.
     pub(super) moments_left: Arc<AtomicUsize>,
     directory: Arc<TempDir>,
 }

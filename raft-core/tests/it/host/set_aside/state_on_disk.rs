@@ -1,4 +1,5 @@
-//! The copy of a replica whose state is in its state machine, behind a placeholder or as a checkpoint.
+//! The copy of a replica whose state is in its state machine, behind a placeholder or as a
+//! checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};

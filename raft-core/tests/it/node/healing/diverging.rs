@@ -89,7 +89,8 @@ impl StateMachine for Program {
     }
 }
 
-/// Three nodes, each with a data directory. They are bare nodes unless [`Diverging::builds`] names them.
+/// Three nodes, each with a data directory. They are bare nodes unless [`Diverging::builds`] names
+/// them.
 pub(super) struct Diverging {
     cluster: Cluster,
     pub(super) builds: BTreeMap<u64, &'static str>,
@@ -198,7 +199,8 @@ impl Diverging {
         succeeds(self.node(node).wait_for(wanted))
     }
 
-    /// Waits until every running node reports this number of healings, and doubts no state. Returns the report.
+    /// Waits until every running node reports this number of healings, and doubts no state. Returns
+    /// the report.
     pub(super) async fn all_report(&self, count: usize) -> Vec<Healed> {
         let mut reports = Vec::new();
         for node in self.members.keys() {

@@ -1,4 +1,5 @@
-//! A member whose state differs keeps a copy of it, and takes the state of the majority or the leader.
+//! A member whose state differs keeps a copy of it, and takes the state of the majority or the
+//! leader.
 
 mod diverging;
 mod interruptions;
@@ -22,7 +23,8 @@ use tokio::time::sleep;
 
 use self::diverging::{COMMON, Diverging, differ_on, lines_in_copy, own_line, with_data_directory};
 
-/// Proposes 10 commands a second for this time, whichever node leads. Returns those that are acknowledged.
+/// Proposes 10 commands a second for this time, whichever node leads. Returns those that are
+/// acknowledged.
 async fn load(group: &Diverging, seconds: u32, command: impl Fn(u32) -> String) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for command in (0..10 * seconds).map(command) {
@@ -170,7 +172,8 @@ async fn a_program_that_keeps_diverging_is_healed_at_doubling_pauses_and_keeps_t
     assert!(!group.status(1).await.has_faulty_digest);
 }
 
-/// Asserts that the fault is found once, after one healing of each of these nodes, and that all members serve from then on.
+/// Asserts that the fault is found once, after one healing of each of these nodes, and that all
+/// members serve from then on.
 async fn finds_faulty_digest(salted: &[u64], load_seconds: u32) -> Diverging {
     let mut group = Diverging::unstarted();
     group.builds.extend((1..=3).map(|node| (node, "salted")));

@@ -143,7 +143,8 @@ impl Run {
     }
 
     async fn restart(&mut self, id: u64, is_alone: bool) -> String {
-        // A node that was never added has empty stores, and would wait to bootstrap a group of its own.
+        // A node that was never added has empty stores, and would wait to bootstrap a group of its
+        // own.
         let is_alone = is_alone && id <= 3 && !is_hosted();
         if is_alone {
             self.must_begin = None;
@@ -166,7 +167,8 @@ impl Run {
         format!("join {id} on {rows:?}")
     }
 
-    /// The node dies. If the group lets it go, it returns later with its database and an empty data directory.
+    /// The node dies. If the group lets it go, it returns later with its database and an empty data
+    /// directory.
     async fn remove(&mut self, id: u64) -> String {
         self.must_begin = None;
         self.site.crash(id).await;
@@ -178,7 +180,8 @@ impl Run {
         format!("remove {id}: {result:?}")
     }
 
-    /// All so far was a rehearsal. The former program has gone on with its own databases, and the data directories are left behind.
+    /// All so far was a rehearsal. The former program has gone on with its own databases, and the
+    /// data directories are left behind.
     async fn switch_again(&mut self) -> String {
         self.check().await;
         let rows = Rows::from_iter(CURRENT.into_iter().chain([self.dice.row()]));
@@ -252,7 +255,8 @@ impl Dice {
         self.last_row
     }
 
-    /// An empty database, the current one, a stale one that still has deleted rows, or an unrelated one.
+    /// An empty database, the current one, a stale one that still has deleted rows, or an unrelated
+    /// one.
     fn database(&mut self) -> Rows {
         match self.below(5) {
             0 => Rows::new(),

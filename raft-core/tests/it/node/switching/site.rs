@@ -35,7 +35,8 @@ pub(super) struct Program {
 pub(super) struct Tables {
     pub(super) rows: Rows,
     pub(super) records: BTreeMap<u64, Vec<u8>>,
-    /// Whether it declines snapshots once it has records. So the other members wait, as for a long export.
+    /// Whether it declines snapshots once it has records. So the other members wait, as for a long
+    /// export.
     pub(super) is_slow: bool,
 }
 
@@ -206,7 +207,8 @@ impl Site {
         until(find, Option::is_some).await.unwrap()
     }
 
-    /// Waits until the leader reports a reason with these words why the group cannot begin, and returns it.
+    /// Waits until the leader reports a reason with these words why the group cannot begin, and
+    /// returns it.
     pub(super) async fn obstacle(&self, words: &str) -> String {
         let look = async || self.leader().await.status().await.ok()?.start_obstacle;
         let has_words =
