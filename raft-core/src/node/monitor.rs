@@ -96,7 +96,7 @@ impl Node {
     /// heard after the start or after this node has led. Does not involve the event loop. In a host, the heartbeats of the
     /// leader's host count too.
     ///
-    /// A node that hears its leader may still lack entries. To limit staleness, read with [`ReadMode::Bounded`].
+    /// A node that hears its leader may still lack entries. To limit staleness, read with [`ReadMode::Bounded`](super::ReadMode::Bounded).
     #[doc(alias = "LastContact")]
     pub fn last_contact(&self) -> Option<Duration> {
         let heard = self.shared.published.leader_heard.load(Ordering::Relaxed);
