@@ -11,18 +11,12 @@
 //! | `defaults` | leaves out the new fields that older members need not know |
 //! | `lost_fields` | the fields that a command may lose |
 
-#[cfg(test)]
-mod costs;
 mod defaults;
 mod format;
 mod lost_fields;
 mod names;
 #[cfg(test)]
-pub(crate) mod round_trips;
-#[cfg(test)]
-mod tests;
-#[cfg(test)]
-mod verdicts;
+pub(crate) mod tests;
 
 pub(crate) use defaults::Encoded;
 pub(crate) use lost_fields::LostFields;

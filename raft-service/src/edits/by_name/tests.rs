@@ -1,3 +1,9 @@
+//! Tests of the bytes of a `ByName` value, and of what programs with different types make of them.
+
+mod costs;
+pub(crate) mod round_trips;
+mod verdicts;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -6,8 +12,8 @@ use raft_core::internal::program::{TypeReader, TypeShape, Variants};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use self::round_trips::{echoed, present};
 use super::format::DEPTH_MAX;
-use super::round_trips::{echoed, present};
 use super::*;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -30,8 +30,6 @@ mod startup;
 mod tests;
 mod types;
 mod watched;
-#[cfg(test)]
-mod year;
 
 pub(crate) use exchange::{ClusterGroup, ProgramExchange};
 pub(crate) use program::Program;

@@ -5,6 +5,8 @@
     reason = "users have hash collections in their commands"
 )]
 
+mod year;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::SystemTime;
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::rollouts::{Command, Fleet, Tally};
 use super::until;
-use crate::edits::by_name::round_trips::present;
+use crate::edits::by_name::tests::round_trips::present;
 use crate::{ByName, EntryMeta, Group, Replicated};
 
 #[derive(Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::{decode_whole, omits_defaults, require_all_fields, text_of};
+use crate::edits::by_name::{decode_whole, omits_defaults, require_all_fields, text_of};
 use crate::edits::dropped::Decoder;
 use crate::edits::message_pack::generated::Dice;
 

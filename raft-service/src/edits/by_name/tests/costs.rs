@@ -8,7 +8,7 @@ use raft_core::internal::program::TypeShape;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ByName, scan};
+use crate::edits::by_name::{ByName, scan};
 use crate::edits::message_pack::generated::Dice;
 use crate::edits::message_pack::steps::steps_of;
 

@@ -21,7 +21,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::ByName;
+use crate::edits::by_name::ByName;
 use crate::state::{InMemory, Replicated, StateCodec};
 
 macro_rules! types {
