@@ -40,13 +40,13 @@ pub mod group_name {
 
 #[cfg(feature = "server")]
 pub mod health {
-    pub use crate::health::advice::{days_of_old_certificate, two_clusters};
-    pub use crate::health::conflicts::second_cluster;
+    pub use crate::health::conflicts::{second_cluster, two_clusters};
     pub use crate::health::healings::{AFTER_A_MISMATCH, FAULTY_DIGEST, describe_healing};
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
+    pub use crate::health::node_advice::days_of_old_certificate;
     pub use crate::health::strangers::{set_strange_hosts_apart, set_strangers_apart};
     pub use crate::health::tasks::TASK_PANICKED;
     pub use crate::health::unmigrated::Unmigrated;

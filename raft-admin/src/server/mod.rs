@@ -35,6 +35,7 @@ mod background;
 mod endpoint;
 mod environment;
 mod epochs;
+mod event_texts;
 mod events;
 mod fence;
 mod history;

@@ -13,9 +13,11 @@ use raft_core::internal::cluster::Holding;
 use raft_core::membership::Membership;
 use tokio::time::Instant;
 
+use super::current::Current;
 use super::destruction::is_being_destroyed;
 use super::eligibility::check_sole_cluster;
-use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
+use super::errors::{invalid, rejected};
+use super::local::{ANSWER_WITHIN, Local};
 use super::messages::{Answer, Question};
 use super::options::check_replicas;
 use super::permits::Room;

@@ -12,7 +12,8 @@ use raft_core::id::{FoundingId, GroupId};
 use raft_core::internal::cluster::Holding;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::local::{ANSWER_WITHIN, Local, no_group, rejected};
+use super::errors::{no_group, rejected};
+use super::local::{ANSWER_WITHIN, Local};
 use super::messages::{Answer, Question};
 use super::placement::{is_silent, without};
 use super::report::is_reachable;

@@ -17,15 +17,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::answer::answer;
 use super::creation::{Creation, check_label};
+use super::current::{Current, UPGRADE_NEEDED};
 use super::destruction::{await_other_copies, commit_destruction, destroy, is_being_destroyed};
 use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
 };
+use super::errors::{invalid, no_group, rejected};
 use super::host_changes::HostChanges;
 use super::last_backup::{back_up, back_up_alone};
-use super::local::{
-    ANSWER_WITHIN, Current, Local, SLICE, UPGRADE_NEEDED, invalid, no_group, rejected,
-};
+use super::local::{ANSWER_WITHIN, Local, SLICE};
 use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::{host, without};

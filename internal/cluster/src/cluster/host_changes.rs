@@ -4,7 +4,9 @@
 use raft_base::erased::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
+use super::current::Current;
+use super::errors::{invalid, rejected};
+use super::local::{ANSWER_WITHIN, Local};
 use super::messages::{Answer, Question};
 use super::report::scan;
 use super::state::HostChange;

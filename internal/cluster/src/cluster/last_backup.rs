@@ -13,7 +13,8 @@ use raft_core::id::GroupId;
 use raft_core::internal::cluster::{LOSS_HOOK_WITHIN, StateLoss};
 use tokio::time::sleep;
 
-use super::local::{ANSWER_WITHIN, Local, rejected};
+use super::errors::rejected;
+use super::local::{ANSWER_WITHIN, Local};
 use super::messages::{Answer, Question};
 use super::placement::without;
 use crate::api::Problem;

@@ -4,26 +4,25 @@
 //! also explains why the directory is unavailable when it is.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use parking_lot::Mutex;
 use raft_core::host::{GroupState, Host, LinkState};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
-use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode};
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::contacts::{Contacts, Exclusion};
+use super::current::Current;
+use super::errors::no_directory;
+use super::inbox::Inboxes;
 use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
 use super::options::DirectoryOptions;
 use super::permits::Permits;
-use super::state::{Backlog, Command, LocalCopy, Profile, was_removed};
+use super::state::{LocalCopy, Profile, was_removed};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 use crate::directory_id::are_related;
@@ -63,31 +62,6 @@ pub(super) struct View {
     /// The replica of the directory with the greatest id, which supersedes all others.
     pub(super) directory: Option<ReplicaView>,
     pub(super) superseded: Vec<GroupId>,
-}
-
-/// The wake-up signal and the pending groups of each background task.
-#[derive(Default)]
-pub(super) struct Inboxes {
-    pub(super) formation: Inbox,
-    pub(super) roster: Inbox,
-    pub(super) records: Inbox,
-    pub(super) moves: Inbox,
-    pub(super) orphans: Inbox,
-    pub(super) snapshots: Inbox,
-    pub(super) votes: Inbox,
-}
-
-#[derive(Default)]
-pub(super) struct Inbox {
-    pub(super) signal: Notify,
-    backlog: Mutex<Backlog>,
-}
-
-/// This host's running replica of the directory.
-pub(super) struct Current {
-    pub(super) node: Node,
-    pub(super) copy: Arc<LocalCopy>,
-    within: Duration,
 }
 
 /// The timeout of a request that a host answers from memory.
@@ -406,28 +380,6 @@ impl View {
     }
 }
 
-impl Inbox {
-    pub(super) fn wake(&self) {
-        self.signal.notify_one();
-    }
-
-    pub(super) fn add(&self, news: &Backlog) {
-        let mut backlog = self.backlog.lock();
-        backlog.has_all |= news.has_all;
-        backlog.groups.extend(&news.groups);
-        if news.has_all || !news.groups.is_empty() {
-            self.wake();
-        }
-    }
-
-    /// Moves the pending groups into the task's own backlog.
-    pub(super) fn drain_into(&self, own: &mut Backlog) {
-        let news = std::mem::take(&mut *self.backlog.lock());
-        own.has_all |= news.has_all;
-        own.groups.extend(news.groups);
-    }
-}
-
 pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
                                     `raftctl hosts rebuild` if they are lost";
 
@@ -437,101 +389,3 @@ pub(super) const AWAITS_OPERATOR: &str = "the hosts have found no cluster to joi
 
 const LOST: &str = "no host that answers has the cluster's directory: start the other hosts, or use `raftctl hosts rebuild` if \
                     it is lost";
-
-impl Current {
-    pub(super) fn epoch(&self) -> u64 {
-        self.node.identity().epoch.get()
-    }
-
-    /// Waits until the copy has everything that the directory has committed.
-    pub(super) async fn refresh(&self) -> Result<(), Problem> {
-        match timeout(self.within, self.node.read_barrier(ReadMode::Linearizable)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Problem::unavailable(&NO_QUORUM)),
-        }
-    }
-
-    /// Fails unless the directory knows every group, which takes a finished census in its current
-    /// recovery epoch. A recovery may have lost the latest records.
-    pub(super) fn check_complete(&self) -> Result<(), Problem> {
-        let state = self.copy.read();
-        if state.is_complete && state.census_epoch == Some(self.epoch()) {
-            return Ok(());
-        }
-        let awaited = Vec::from_iter(state.awaited().iter().map(u64::to_string));
-        Err(Problem::unavailable(&match awaited.is_empty() {
-            true => "the cluster's directory is collecting the groups of the hosts: try again"
-                .to_owned(),
-            false => format!(
-                "the cluster's directory waits for these hosts to tell their groups: {}. Start them, or use \
-                 `raftctl hosts remove ID --lost` for each whose data is gone permanently",
-                awaited.join(", ")
-            ),
-        }))
-    }
-
-    /// Commits the commands, and returns the first rejection. The local copy may not have them yet.
-    pub(super) async fn propose(&self, commands: &[Command]) -> Result<Option<String>, Problem> {
-        let mut rejection = None;
-        for slice in commands.chunks(SLICE) {
-            let encoded = slice.iter().map(Command::encode).collect::<Result<_, _>>();
-            let encoded = encoded.map_err(|error| invalid(&error))?;
-            let options = ProposeOptions::new().forward().deadline(self.within);
-            for outcome in self.node.propose_many_with(encoded, options).await {
-                let applied = outcome.map_err(|error| unconfirmed(&error))?;
-                if !applied.response.is_empty() {
-                    rejection.get_or_insert_with(|| {
-                        String::from_utf8_lossy(&applied.response).into_owned()
-                    });
-                }
-            }
-        }
-        Ok(rejection)
-    }
-
-    /// Commits only the commands that would change the local copy, and waits until it has applied
-    /// them.
-    pub(super) async fn update(&self, mut commands: Vec<Command>) -> Result<(), Problem> {
-        commands.retain(|it| self.copy.read().is_changed_by(it));
-        if !commands.is_empty() {
-            self.propose(&commands).await?;
-            self.refresh().await?;
-        }
-        Ok(())
-    }
-}
-
-/// The code of the error for a command that a member of the cluster directory may not know. The command was not applied.
-pub const UPGRADE_NEEDED: &str = "upgrade_needed";
-
-fn unconfirmed(error: &ProposeError) -> Problem {
-    if let ProposeError::TooNew { member, .. } = error {
-        let text = format!(
-            "host {member} has not told the cluster directory that it knows this change: upgrade and start it, or remove it"
-        );
-        return Problem::new(StatusCode::CONFLICT, UPGRADE_NEEDED, &text);
-    }
-
-    Problem::unavailable(&format!(
-        "the cluster's directory has not confirmed a change, which is safe to repeat: {error}"
-    ))
-}
-
-/// The error of a request that needs a working cluster directory.
-pub fn no_directory(reason: &dyn Display) -> Problem {
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "no_directory", reason)
-}
-
-/// The error for a group that the cluster directory does not have.
-pub fn no_group(group: GroupId) -> Problem {
-    let text = format!("the cluster has no group {group}: `raftctl groups` lists its groups");
-    Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
-}
-
-pub(super) fn rejected(reason: &dyn Display) -> Problem {
-    Problem::new(StatusCode::CONFLICT, "refused", reason)
-}
-
-pub(super) fn invalid(reason: &dyn Display) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, "refused", reason)
-}

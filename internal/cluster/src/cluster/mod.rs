@@ -24,10 +24,13 @@
 mod answer;
 mod contacts;
 mod creation;
+mod current;
 mod destruction;
 mod eligibility;
+mod errors;
 mod handle;
 mod host_changes;
+mod inbox;
 mod last_backup;
 mod local;
 mod messages;
@@ -45,9 +48,10 @@ mod step;
 mod tasks;
 mod verdict;
 
+pub use current::UPGRADE_NEEDED;
+pub use errors::{no_directory, no_group};
 pub use handle::Directory;
 pub use host_changes::HostChanges;
-pub use local::{UPGRADE_NEEDED, no_directory, no_group};
 pub use messages::{Answer, Environment, Request};
 pub use options::{DirectoryOptions, PlacementConfig};
 pub use placement::{needs_zone, place, target};

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::local::{Local, SLICE, rejected};
+use super::errors::rejected;
+use super::local::{Local, SLICE};
 use super::state::{Stage, State};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, NewPlacedGroup};

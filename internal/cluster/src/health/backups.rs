@@ -1,6 +1,6 @@
 //! Reports leaders that take no scheduled backups of their groups, on lone nodes and on hosts.
 
-use super::advice::Health;
+use super::group::Health;
 use super::verdict::newest_report;
 use crate::api::{Backups, NodeView};
 

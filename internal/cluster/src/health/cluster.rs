@@ -4,10 +4,10 @@
 use raft_base::erased::sort_by_key;
 use serde::{Deserialize, Serialize};
 
-use super::advice::Health;
 use super::backups::add_backup_troubles;
 use super::engines::compare_engines;
 use super::foreign::{cluster_of, clusters};
+use super::group::Health;
 use super::migrations::{add_edited_migrations, add_migration_failures};
 use super::strangers;
 use super::tasks::add_task_panics;

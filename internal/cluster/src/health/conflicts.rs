@@ -4,8 +4,41 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_base::printable;
 
+use super::foreign::clusters;
 use crate::api::directory::DirectoryReport;
-use crate::api::{HostReport, HostView};
+use crate::api::{HostReport, HostView, NodeView};
+
+/// Describes the split brain and its fix, if the nodes that answer belong to several clusters.
+pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
+    // Both clusters may have the same node ids.
+    let name = |node: &&NodeView| match &node.url {
+        Some(url) => format!("node {} ({})", node.id, printable::line(url)),
+        None => format!("node {}", node.id),
+    };
+    let sides: Vec<String> = clusters(nodes)?
+        .iter()
+        .map(|(bootstrap_id, members)| {
+            let members = Vec::from_iter(members.iter().map(name)).join(", ");
+            format!("bootstrap id {bootstrap_id} on {members}")
+        })
+        .collect();
+
+    let remedy = match nodes.iter().find_map(|node| node.group) {
+        Some(group) => format!(
+            "discard each replica of the other (raftctl discard-group {group} --host ID, with --accept-loss if the other has \
+             a leader). The hosts keep copies"
+        ),
+        None => "stop all nodes of the other. Then move their data directories aside, with any database outside them, and start \
+                 them. One whose `peers` lists only itself needs `join`. Keep the old data"
+            .to_owned(),
+    };
+    Some(format!(
+        "the nodes are of different clusters, which were bootstrapped separately ({}): check that these are the nodes and the \
+         volumes that you mean. If so, decide which cluster has the data that you need, and {remedy}, because both clusters may \
+         have acknowledged writes (docs/reference/rare-failures.md#two-clusters-of-one-name)",
+        sides.join("; ")
+    ))
+}
 
 /// The id of a host's cluster directory, whether or not that is ready.
 pub(super) fn held_directory(host: &HostReport) -> Option<u64> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_base::printable;
 
-use super::advice::Health;
+use super::group::Health;
 use crate::api::{HostReport, NodeView};
 
 /// Adds a difference between the nodes that answer to the health of their group.

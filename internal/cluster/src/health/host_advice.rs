@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use raft_core::host::Finding;
 
-use super::advice::{
-    SLOW_DISK_MILLIS, SNAPSHOT_REMEDY, days_of_old_certificate, rejected_tls_files,
-};
 use super::backups;
 use super::engines::of_engines;
 use super::healings::AFTER_A_MISMATCH;
+use super::node_advice::{
+    SLOW_DISK_MILLIS, SNAPSHOT_REMEDY, days_of_old_certificate, rejected_tls_files,
+};
 use super::tasks;
 use super::verdict::Fault;
 use crate::api::{HostReport, HostVerdict, name};

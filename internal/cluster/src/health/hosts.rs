@@ -9,10 +9,10 @@ use raft_base::erased::sort_by_key;
 use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
-use super::advice::HealthState;
 use super::conflicts::second_cluster;
 use super::connectivity::{broken_links, down_zones, has_link, silences};
 use super::destinations;
+use super::group::HealthState;
 use super::healings::{self, HEALED};
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, some, troubles_of, without_leader,

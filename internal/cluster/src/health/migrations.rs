@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_base::printable;
 
-use super::advice::Health;
+use super::group::Health;
 use crate::api::migrations::LISTED_MAX;
 use crate::api::{HostReport, MigrationFailure, NodeReport, NodeView};
 

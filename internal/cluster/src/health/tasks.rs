@@ -2,7 +2,7 @@
 
 use raft_base::printable;
 
-use super::advice::Health;
+use super::group::Health;
 use crate::api::NodeView;
 
 /// The event kind for a panic in a background task.

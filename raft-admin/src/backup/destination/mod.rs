@@ -2,6 +2,8 @@
 
 #[cfg(feature = "s3")]
 mod bucket;
+#[cfg(feature = "s3")]
+mod bucket_client;
 mod directory;
 mod interface;
 

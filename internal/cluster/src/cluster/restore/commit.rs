@@ -1,7 +1,9 @@
 //! Helpers by which each step of a restore reads and changes the directory.
 
 use crate::api::Problem;
-use crate::cluster::local::{Current, Local, rejected};
+use crate::cluster::current::Current;
+use crate::cluster::errors::rejected;
+use crate::cluster::local::Local;
 use crate::cluster::state::{Command, RestoreChange};
 
 /// This host's replica, once it has everything that the directory has committed, and knows every group.

@@ -17,7 +17,8 @@ use tokio::time::sleep;
 use super::commit::{commit, ready};
 use crate::api::Problem;
 use crate::api::restore::{LastRestore, Subject};
-use crate::cluster::local::{Current, Local};
+use crate::cluster::current::Current;
+use crate::cluster::local::Local;
 use crate::cluster::state::{Lineage, ReservationChange, RestoreChange};
 
 /// A cancellation ends a running upload within this time.

@@ -26,7 +26,8 @@ use self::commit::{commit, ready};
 pub(super) use self::peers::answer;
 use self::set_aside::set_aside;
 use super::creation::check_label;
-use super::local::{Local, invalid, rejected};
+use super::errors::{invalid, rejected};
+use super::local::Local;
 use super::reserved;
 use super::state::{
     Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,

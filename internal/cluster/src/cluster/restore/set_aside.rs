@@ -6,7 +6,8 @@
 
 use super::peers::confirming;
 use crate::api::Problem;
-use crate::cluster::local::{Current, Local};
+use crate::cluster::current::Current;
+use crate::cluster::local::Local;
 use crate::cluster::messages::RestoreQuestion;
 use crate::cluster::placement::without;
 use crate::cluster::state::{Command, GroupChange, GroupEntry, Lineage};

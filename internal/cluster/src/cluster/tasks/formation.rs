@@ -22,9 +22,10 @@ use super::task::{Round, Task};
 use crate::api::Problem;
 use crate::api::directory::{HostRecord, HostState};
 use crate::cluster::contacts::{DiskRecord, Exclusion};
-use crate::cluster::local::{
-    ANSWER_WITHIN, AWAITS_OPERATOR, Current, Inbox, Inboxes, Local, invalid, rejected,
-};
+use crate::cluster::current::Current;
+use crate::cluster::errors::{invalid, rejected};
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::{ANSWER_WITHIN, AWAITS_OPERATOR, Local};
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange};
 use crate::directory_id::{self, are_related};

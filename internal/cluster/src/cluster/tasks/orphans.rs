@@ -12,7 +12,8 @@ use raft_core::id::GroupId;
 use raft_core::membership::Peer;
 
 use super::task::{Round, SECOND, Task};
-use crate::cluster::local::{Inbox, Inboxes, Local};
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::Local;
 use crate::cluster::placement::host;
 
 #[derive(Default)]

@@ -19,7 +19,9 @@ use super::task::{Round, SECOND, Task};
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 use crate::autopilot::Autopilot;
 use crate::cluster::creation::initial_voters;
-use crate::cluster::local::{Current, Inbox, Inboxes, Local};
+use crate::cluster::current::Current;
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::Local;
 use crate::cluster::placement::{is_removed, is_silent, target, without};
 use crate::cluster::report::scan;
 use crate::cluster::state::{

@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::task::{Round, SECOND, Task};
-use crate::cluster::local::{Inbox, Inboxes, Local};
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::Local;
 
 /// The pause before a snapshot grows by this for each record, so that snapshots take a fixed share
 /// of the time.

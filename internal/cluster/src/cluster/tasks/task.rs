@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Problem;
-use crate::cluster::local::{Inbox, Inboxes, Local};
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::Local;
 
 /// The result of a round: the delay until the next one, or `None` to wait for a signal.
 pub(super) type Round = Result<Option<Duration>, Problem>;

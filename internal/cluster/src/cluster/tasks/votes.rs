@@ -13,7 +13,8 @@ use raft_core::internal::cluster::Holding;
 
 use super::task::{Round, SECOND, Task};
 use crate::api::Problem;
-use crate::cluster::local::{Inbox, Inboxes, Local, SLICE};
+use crate::cluster::inbox::{Inbox, Inboxes};
+use crate::cluster::local::{Local, SLICE};
 use crate::cluster::messages::{LostVote, Question};
 use crate::cluster::readmission::is_superseded;
 

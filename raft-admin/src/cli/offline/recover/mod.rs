@@ -6,6 +6,9 @@
 
 mod decide;
 mod many;
+mod next_steps;
+mod on_host;
+mod resume;
 mod survey;
 
 use std::fs;
@@ -16,27 +19,26 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use raft_backends::{StoreConfig, StoreName, StoreSettings};
 use raft_core::address::AddressForm;
-use raft_core::id::{GroupId, LogIndex, NodeId};
+use raft_core::id::{LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::recover::{
     JoinedLog, MembershipFile, RecoverError, RecoveryPlan, Remains, follow, force_membership, join,
-    plan, plan_read_only, undo_restore,
+    plan, plan_read_only,
 };
-use raft_core::store::{ProtectiveStop, ReadOnlyStores, StableRecord as _, Stores};
+use raft_core::store::{ReadOnlyStores, StableRecord as _, Stores};
 use raft_core::{FormerIncarnations, Identity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::many::{ManyOptions, Recovery};
-use super::config_option;
-use super::find_group;
-use super::hosted;
-use super::hosted_salvage::Survivor;
-use super::salvage;
+use self::next_steps::next_steps;
+use self::on_host::on_host;
+use self::resume::{resume, undo};
+use super::{hosted, salvage};
 use crate::cli::config_source::read_text;
 use crate::cli::dry_run;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{program, say_text};
+use crate::cli::terminal::say_text;
 use crate::group_ref::GroupRef;
 use crate::printable;
 
@@ -208,121 +210,6 @@ fn check_complete(options: &RecoverOptions, joined: &JoinedLog) -> Result<(), Fa
 
 const DRY_RUN: &str = "nothing was changed: repeat with --yes to do it. That chooses a new epoch";
 
-/// As [`run`], for one group of a host.
-fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
-    let followed: Option<RecoveryPlan> = options.follow.as_deref().map(read).transpose()?;
-    let group = hosted_group(options, store, followed.as_ref())?;
-    let mut survivor = Survivor::find(store, group)?;
-
-    if options.resume {
-        return resume(options, || Ok(survivor.open()?.stores));
-    }
-    if let Some(end) = options.undo_restore {
-        return undo(options, end, || Ok(survivor.open()?.stores));
-    }
-
-    if let Some(plan) = &followed {
-        survivor.record()?;
-        if !options.yes {
-            return would_follow(plan);
-        }
-        hosted::rebuild_if_corrupt(store)?;
-        let mut replica = survivor.open()?;
-        let words = follow_or_join(&mut replica.stores, plan, survivor.node())?;
-        replica.record_epoch().or_fail(not_recovered)?;
-        return told(false, &words);
-    }
-
-    let membership = options.membership.as_deref().map(membership).transpose()?;
-    let joins = survivor.has_lost_data || !options.from.is_empty();
-    let mut joined = joins.then(|| survivor.join(&options.from)).transpose()?;
-    survivor.settle_label(&options.from, options.label.as_deref())?;
-    let preview = preview(
-        options,
-        joined.as_ref(),
-        || survivor.read(),
-        membership.clone(),
-    )?;
-
-    // Only a leader creates replicas, and the first leader needs every voter.
-    let mut voters = preview.membership.voters().iter();
-    if let Some(new) = voters.find(|it| !preview.found.membership.contains(**it)) {
-        return Err(Failure::new(format!(
-            "host {new} has no replica of group {}; nothing was changed. {ADD_LATER}",
-            survivor.name()
-        )));
-    }
-
-    if !options.yes {
-        print(&preview, joined.as_ref(), options.json)?;
-        return told(options.json, DRY_RUN);
-    }
-
-    preview
-        .check_lost()
-        .or_fail(|| "nothing was changed".into())?;
-    if let Some(corrupt) = joined.take_if(|it| it.needs_rebuild()) {
-        check_complete(options, &corrupt)?;
-        joined = Some(survivor.rebuild(corrupt, &options.from)?);
-    }
-    if let Some(joined) = &mut joined {
-        check_complete(options, joined)?;
-        joined.close_own_store();
-    }
-
-    let mut replica = survivor.open()?;
-    if let Some(joined) = &joined {
-        joined
-            .write_to(&mut replica.stores)
-            .or_fail(not_recovered)?;
-    }
-
-    let plan = plan(&replica.stores, membership).or_fail(cannot_recover)?;
-    let plan = plan.with_new_disks(preview.new_disks);
-    let name = format!("recovery-group-{group}-{}.json", plan.epoch);
-    let file = force(options, &mut replica.stores, &plan, &name)?;
-    let recorded = replica.record_epoch();
-    recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
-
-    print(&plan, joined.as_ref(), options.json)?;
-    told(
-        options.json,
-        &next_steps_on_hosts(&plan, &survivor.name(), &file, store),
-    )
-}
-
-const ADD_LATER: &str =
-    "Name only hosts that have the group's data, and add the others when the group has a leader";
-
-/// The group that the options name in the directory of a host. Rejects the options that only a lone node has.
-fn hosted_group(
-    options: &RecoverOptions,
-    store: &StoreConfig,
-    plan: Option<&RecoveryPlan>,
-) -> Result<GroupId, Failure> {
-    let planned = plan.map(|plan| plan.found.identity.group);
-    let named = options
-        .group
-        .as_ref()
-        .map(|group| find_group::find(store, group))
-        .transpose()?;
-
-    let problem = match (named, planned) {
-        _ if !options.new_disks.is_empty() || options.node.is_some() || options.store.is_some() => {
-            format!("It takes no --new-disks, --node or --store. {ADD_LATER}")
-        }
-        (Some(named), Some(planned)) if named != planned => {
-            format!("The plan is for group {planned}, not {named}")
-        }
-        (Some(group), _) | (None, Some(group)) => return Ok(group),
-        (None, None) => "Name the lost hosts with --lost, or one group with --group".to_owned(),
-    };
-    Err(Failure::new(format!(
-        "{} is the directory of a host; nothing was changed. {problem}",
-        options.directory.display()
-    )))
-}
-
 fn membership(file: &Path) -> Result<Membership, Failure> {
     let invalid = || "the new membership is invalid".into();
     let membership = read::<MembershipFile>(file)?.membership();
@@ -413,88 +300,6 @@ fn force(
 
 fn not_recovered() -> String {
     "the group is not recovered: repeat the command".into()
-}
-
-const CONFIRM_EACH: &str = "each of these commands only describes its effect until you add --yes";
-
-/// The next steps for the operator, each with its command.
-fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
-    let config = config_option::for_other_node(store);
-    let store = store.name();
-    let own = plan.found.identity.node;
-    let epoch = plan.epoch;
-    let mut steps = format!("done: node {own} begins recovery epoch {epoch}. Next:\n");
-    let mut step = |words: String| steps.extend(["  ", &words, "\n"]);
-    let is_member = |node: &NodeId| plan.membership.contains(*node);
-    for (lost, address) in plan.lost.iter().filter(|(node, _)| !is_member(node)) {
-        step(format!(
-            "keep node {lost} ({address}) off, or move its directory aside: it may not run with its old data"
-        ));
-    }
-    let others = plan.membership.members().iter();
-    for (node, member) in others.filter(|(node, _)| **node != own) {
-        step(format!(
-            "on node {node} ({}): {} recover ITS-DIRECTORY{config} --follow {}",
-            member.address,
-            program(),
-            file.display()
-        ));
-    }
-    step("start every member".into());
-    step(format!(
-        "before a node is added later, also with an old number and an empty directory: {} recover ITS-DIRECTORY{config} \
-         --follow {} --node NUMBER --store {store}",
-        program(),
-        file.display()
-    ));
-    steps.push_str(CONFIRM_EACH);
-    steps
-}
-
-/// As [`next_steps`], for a group of hosts. The commands use the group's id, because a stopped host
-/// cannot know whether the name has passed to a newer group.
-fn next_steps_on_hosts(
-    plan: &RecoveryPlan,
-    name: &GroupRef,
-    file: &Path,
-    store: &StoreConfig,
-) -> String {
-    let config = config_option::for_other_node(store);
-    let identity = plan.found.identity;
-    let program = program();
-    let own = identity.node;
-    let group = identity.group;
-    let epoch = plan.epoch;
-    let mut steps = vec![format!(
-        "done: group {name} begins recovery epoch {epoch} on host {own}. Next:"
-    )];
-
-    let left_out = plan
-        .lost
-        .iter()
-        .filter(|(node, _)| !plan.membership.contains(**node));
-    for (lost, address) in left_out {
-        steps.push(format!(
-            "if host {lost} ({address}) returns, keep the clients of group {name} away from it, and delete only its old \
-             replica: {program} discard-group {group} --host {lost}"
-        ));
-    }
-
-    let old = &plan.found.membership;
-    let others = plan.membership.members().iter();
-    for (node, member) in others.filter(|(node, _)| **node != own && old.contains(**node)) {
-        steps.push(format!(
-            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY{config} --follow {}",
-            member.address,
-            file.display()
-        ));
-    }
-
-    steps.push("start every member".into());
-    steps.push(format!(
-        "add further hosts as usual. If one still has an old replica, first: {program} discard-group {group} --host NUMBER"
-    ));
-    format!("{}\n{CONFIRM_EACH}", steps.join("\n  "))
 }
 
 fn cannot_recover() -> String {
@@ -601,52 +406,6 @@ fn owner(stores: &Stores) -> Option<NodeId> {
 
 fn name(stores: &Stores) -> String {
     owner(stores).map_or("this node".into(), |node| format!("node {node}"))
-}
-
-/// `--resume`: allows a node that has stopped to protect its data to start again.
-fn resume(
-    options: &RecoverOptions,
-    open: impl FnOnce() -> Result<Stores, Failure>,
-) -> Result<(), Failure> {
-    if !options.yes {
-        let words = "the node would start again as it is: repeat with --yes to allow it";
-        return told(false, words);
-    }
-    let mut stores = open()?;
-    let own = name(&stores);
-    let settled = ProtectiveStop::settle(stores.stable.as_mut());
-    let words = match settled.or_fail(|| format!("{own} may not start yet"))? {
-        Some(reason) => format!(
-            "done: {own} may start again, though it had stopped because {reason}. Next: start it"
-        ),
-        None => format!("{own} had not stopped to protect its data: nothing was changed"),
-    };
-    told(false, &words)
-}
-
-/// `--undo-restore`: takes a member back to the state before the restore that ended with the entry
-/// `end`.
-fn undo(
-    options: &RecoverOptions,
-    end: u64,
-    open: impl FnOnce() -> Result<Stores, Failure>,
-) -> Result<(), Failure> {
-    if !options.yes {
-        let words = format!(
-            "entry {end} and all later ones would be removed, if it ends a restore. That is safe only if no member has \
-             loaded the backup. Nothing was changed: repeat with --yes to do it"
-        );
-        return told(false, &words);
-    }
-    let mut stores = open()?;
-    let own = name(&stores);
-    let removed = undo_restore(&mut stores, LogIndex::new(end));
-    let removed = removed.or_fail(|| format!("cannot take {own} back"))?;
-    let words = format!(
-        "done: the log of {own} ends before entry {end} (entries removed: {removed}). Next: do the same on every other \
-         member. Only then run this command on each with --resume in place of --undo-restore, and start them"
-    );
-    told(false, &words)
 }
 
 fn open(store: &StoreConfig) -> Result<Stores, Failure> {

@@ -4,7 +4,8 @@ use clap::Subcommand;
 
 use super::copies::{BringBack, DropCopy, ListCopies};
 use super::create::CreateGroup;
-use super::groups::{DestroyGroup, DiscardGroup, ListGroups, RestartGroup};
+use super::deletion::{DestroyGroup, DiscardGroup};
+use super::groups::{ListGroups, RestartGroup};
 use super::placement::{ForgetGroup, PlaceGroups, PlacementOptions};
 use super::roster::RosterCommand;
 use super::{leaders, status};

@@ -9,6 +9,7 @@ mod commands;
 mod confirmation;
 mod copies;
 mod create;
+mod deletion;
 pub(super) mod directory;
 pub(super) mod each;
 pub(super) mod fleet;

@@ -1,16 +1,20 @@
-//! Turns the verdict on a group into advice for operators: a one-line summary, and each problem
-//! with its fix.
+//! Assesses a group's health for operators: a state, a one-line summary, and each problem with its
+//! fix.
+//!
+//! `verdict` decides which members are reliable. `member_advice` and `node_advice` word the
+//! problems.
 
 use std::fmt;
 
 use raft_base::printable;
-use raft_core::internal::cluster::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
-use super::foreign::clusters;
+use super::conflicts::two_clusters;
 use super::healings::{self, HEALED, group_flag};
-use super::verdict::{Fault, Verdict, can_lose};
-use crate::api::{ConditionKind, MemberReport, NodeReport, NodeView, now};
+use super::member_advice::{given_up, missing, pending_change, removed, trouble_of};
+use super::node_advice::{snapshot_trouble, tls_trouble, troubles_within};
+use super::verdict::{Verdict, can_lose};
+use crate::api::{NodeReport, NodeView};
 
 /// The health of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,220 +46,12 @@ pub enum HealthState {
     Unavailable,
 }
 
-/// A disk is reported if it has completed no write for this many milliseconds.
-pub(super) const SLOW_DISK_MILLIS: u64 = 500;
-
-/// A certificate is reported in its last 30 days, or in the last third of its lifetime if that is
-/// shorter.
-const CERTIFICATE_DAYS_MIN: u64 = 30;
-const DAY_SECONDS: u64 = 24 * 60 * 60;
-
 /// The number of further voter failures that this leader's group is sure to survive.
 ///
 /// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and
 /// counts those nodes as failed too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
     Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
-}
-
-/// The advice for a replica whose data is useless. `if_lone` is the advice for a lone node, which
-/// would cost a host all its other groups.
-fn start_afresh(node: &NodeView, if_lone: &str) -> String {
-    let id = node.id;
-    match node.group {
-        Some(group) => {
-            format!("discard this replica (raftctl discard-group {group} --host {id})")
-        }
-        None if node.url.is_some() => if_lone.to_owned(),
-        None => format!(
-            "{if_lone}. On a host, which has other groups too, use only `raftctl discard-group`"
-        ),
-    }
-}
-
-/// Describes the split brain and its fix, if the nodes that answer belong to several clusters.
-pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
-    // Both clusters may have the same node ids.
-    let name = |node: &&NodeView| match &node.url {
-        Some(url) => format!("node {} ({})", node.id, printable::line(url)),
-        None => format!("node {}", node.id),
-    };
-    let sides: Vec<String> = clusters(nodes)?
-        .iter()
-        .map(|(bootstrap_id, members)| {
-            let members = Vec::from_iter(members.iter().map(name)).join(", ");
-            format!("bootstrap id {bootstrap_id} on {members}")
-        })
-        .collect();
-
-    let remedy = match nodes.iter().find_map(|node| node.group) {
-        Some(group) => format!(
-            "discard each replica of the other (raftctl discard-group {group} --host ID, with --accept-loss if the other has \
-             a leader). The hosts keep copies"
-        ),
-        None => "stop all nodes of the other. Then move their data directories aside, with any database outside them, and start \
-                 them. One whose `peers` lists only itself needs `join`. Keep the old data"
-            .to_owned(),
-    };
-    Some(format!(
-        "the nodes are of different clusters, which were bootstrapped separately ({}): check that these are the nodes and the \
-         volumes that you mean. If so, decide which cluster has the data that you need, and {remedy}, because both clusters may \
-         have acknowledged writes (docs/reference/rare-failures.md#two-clusters-of-one-name)",
-        sides.join("; ")
-    ))
-}
-
-/// Describes a member's fault and its fix. `None` if it has no fault, or if the node's own report
-/// already shows it.
-fn trouble_of(
-    member: &MemberReport,
-    view: Option<&NodeView>,
-    verdict: &Verdict<'_>,
-    group_flag: &str,
-    is_placed: bool,
-) -> Option<String> {
-    let (id, address) = (member.id, &member.address);
-    if let Some(unmigrated) = verdict.unmigrated(id) {
-        return Some(format!("node {id} {unmigrated}: {}", unmigrated.remedy()));
-    }
-
-    let fault = verdict.fault(id)?;
-    let report = view.and_then(|view| view.report.as_ref());
-    if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
-        return None;
-    }
-
-    let is_free = verdict.leader.changing_to.is_none() || (member.voter && verdict.is_moving());
-    let may_change = is_free && verdict.commits(&[]);
-    let remedy = match fault {
-        Fault::Silent(_) if report.is_some() => {
-            "it is running, so check its connection to the leader"
-        }
-        Fault::Silent(_) if !may_change => "start it",
-        Fault::Silent(_) if is_placed => {
-            &format!("start it, or remove its host (raftctl hosts remove {id})")
-        }
-        Fault::Silent(_) if member.voter => {
-            &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS{group_flag})")
-        }
-        Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
-        Fault::Diverged => {
-            return Some(format!("node {id} {fault}: {}", healings::outlook(report)));
-        }
-        Fault::Corrupt => &format!(
-            "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \
-             names, and run `raftctl verify{group_flag}`"
-        ),
-        Fault::Outdated => {
-            let entry = view.and_then(|view| view.condition(ConditionKind::UnknownEntry));
-            let reason = entry.map_or("a committed entry".into(), |entry| {
-                printable::line(&entry.text)
-            });
-            &format!("keep its data, and start a program there that understands this: {reason}")
-        }
-        // The group needs a learner only as a spare.
-        _ if !member.voter => return None,
-        Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
-        Fault::OldDisk => {
-            let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
-            return Some(format!("node {id} {fault}: {remedy}"));
-        }
-        Fault::Probing => "it is starting, or has just failed",
-        Fault::NoVote => "it gets one when it has caught up",
-        Fault::NewDisk => "its disk is new",
-        Fault::ApiSilent => {
-            let (url, error) = (
-                view?.url.as_ref()?,
-                view?.error.as_deref().unwrap_or("no answer"),
-            );
-            return Some(format!(
-                "the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})"
-            ));
-        }
-        // It is behind.
-        _ => "wait until it has caught up before you stop another node",
-    };
-
-    let kind = if member.voter { "node" } else { "learner" };
-    Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
-}
-
-/// Describes the membership change in progress, if any. It blocks every other change, except the
-/// removal of a dead member.
-fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
-    let goal = leader.changing_to.as_ref()?;
-    let is_joint = leader.voter_sets.len() > 1;
-    let remedy = match is_joint {
-        true => "wait for it",
-        false => &format!("wait for it, or abort it (raftctl abort{group_flag})"),
-    };
-    Some(format!(
-        "a membership change is in progress, to {goal}: {remedy}"
-    ))
-}
-
-/// The advice for a group without a leader: which voters to start, as far as the nodes that answer
-/// know them.
-fn missing(reports: &[&NodeReport]) -> String {
-    let Some(newest) = reports.iter().max_by_key(|report| report.last) else {
-        return "no node answers: check that the nodes are running, and that these are their URLs"
-            .into();
-    };
-    if newest.members.is_empty() {
-        return "no node answers that knows the members: check that the nodes are running, and that these are their URLs"
-            .into();
-    }
-    let answers = |member: &MemberReport| reports.iter().any(|report| report.id == member.id);
-    let voters = newest.members.iter().filter(|member| member.voter);
-    let silent = voters.filter(|voter| !answers(voter));
-    let silent: Vec<String> = silent
-        .map(|voter| format!("{} ({})", voter.id, voter.address))
-        .collect();
-    match silent.is_empty() {
-        true => "no node leads: an election takes a moment. If it lasts, check the network between the nodes. Only if \
-                 half of the voters or more have lost their data, recover the group (raftctl recover)"
-            .into(),
-        false => format!(
-            "no node that answers leads. Start the other voters, or ask them, too: {}",
-            silent.join(", ")
-        ),
-    }
-}
-
-/// The advice for a node that is running although it was removed from the group.
-fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
-    let report = node.report.as_ref()?;
-    let is_member = leader.members.iter().any(|member| member.id == report.id);
-    // An empty node that is being repaired is not new. It was a member once, and would wait for its
-    // repair in vain.
-    let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
-    // Otherwise the leader's report is the older one, or different advice applies to the node.
-    let leader_knows = report.recovery_epoch == leader.recovery_epoch
-        && report.membership_at <= leader.membership_at;
-    (!is_member && !waits_to_be_added && leader_knows).then(|| {
-        let remedy = start_afresh(
-            node,
-            "stop it, and keep its data until the group is healthy",
-        );
-        format!("node {} was removed from the group: {remedy}", report.id)
-    })
-}
-
-/// The advice for a node that a recovery has left out, which shows in its lower recovery epoch.
-fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
-    let id = node.id;
-    let epoch = node.report.as_ref()?.recovery_epoch;
-    (epoch < leader.recovery_epoch).then(|| {
-        let if_lone = format!(
-            "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \
-             --store STORE)"
-        );
-        format!(
-            "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \
-             not in the group: {}",
-            start_afresh(node, &if_lone)
-        )
-    })
 }
 
 impl Health {
@@ -379,87 +175,6 @@ impl Health {
     }
 }
 
-/// The days until a certificate expires, if it is due for renewal.
-pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
-    let (begin, end) = validity?;
-    let left = end.saturating_sub(now() / 1000);
-    let limit = (CERTIFICATE_DAYS_MIN * DAY_SECONDS).min(end.saturating_sub(begin) / 3);
-    (left < limit).then_some(left / DAY_SECONDS)
-}
-
-/// The end of the advice about a failed snapshot.
-pub(super) const SNAPSHOT_REMEDY: &str =
-    "fix that cause, or the log grows and backups fail. The snapshot is retried after a pause";
-
-fn snapshot_trouble(node: &NodeView) -> Option<String> {
-    let id = node.id;
-    let error_of = |kind| Some(printable::line(&node.condition(kind)?.text));
-
-    // This error has its own remedy.
-    if let Some(error) = error_of(ConditionKind::SnapshotUnloadable) {
-        return Some(format!("node {id}: {error}"));
-    }
-    let error = error_of(ConditionKind::SnapshotFailed)?;
-    Some(format!(
-        "node {id} has failed to take a snapshot ({error}): {SNAPSHOT_REMEDY}"
-    ))
-}
-
-fn tls_trouble(node: &NodeView) -> Option<String> {
-    let condition = node.condition(ConditionKind::TlsRejected)?;
-    Some(format!(
-        "node {} {}",
-        node.id,
-        rejected_tls_files(&condition.text)
-    ))
-}
-
-/// Describes rejected TLS files. The caller puts the name of the node or host in front.
-pub(super) fn rejected_tls_files(reason: &str) -> String {
-    format!(
-        "rejects its changed TLS files ({reason}): fix them, because a revocation may not apply, and its next start may fail"
-    )
-}
-
-/// The problems that a node reports about itself.
-fn troubles_within(report: &NodeReport) -> Vec<String> {
-    let id = report.id;
-    let mut troubles = Vec::new();
-
-    if report.disk_waits >= SLOW_DISK_MILLIS {
-        let waits = report.disk_waits;
-        troubles.push(format!(
-            "the disk of node {id} has completed no write for {waits} ms: check that disk and its load"
-        ));
-    }
-    if report.disk_is_full {
-        troubles.push(format!(
-            "the disk of node {id} is nearly full: free some space there, or give it a larger disk"
-        ));
-    }
-
-    if let Some(days) = days_of_old_certificate(report.certificate) {
-        troubles.push(format!(
-            "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
-             --cluster NAME --node {id} --directory DIRECTORY), or replace its CA if that expires first"
-        ));
-    }
-
-    if report.apply_lag >= SLOW_MACHINE_MILLIS {
-        let lag = report.apply_lag;
-        troubles.push(format!(
-            "the state machine of node {id} is {lag} ms behind what is committed"
-        ));
-    }
-    if let Some(damage) = &report.rebuilding {
-        troubles.push(format!(
-            "node {id} is repairing its data from the other nodes: {damage}"
-        ));
-    }
-
-    troubles
-}
-
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.summary)?;
@@ -470,12 +185,13 @@ impl fmt::Display for Health {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::internal::cluster::LAG_MAX;
+    use raft_core::internal::cluster::{LAG_MAX, SLOW_MACHINE_MILLIS};
 
     use super::*;
     use crate::api::samples::{follower, leader, leader_with, views, views_without_third};
-    use crate::api::{EventReport, ProgressReport};
+    use crate::api::{EventReport, ProgressReport, now};
     use crate::health::ClusterReport;
+    use crate::health::node_advice::{DAY_SECONDS, SLOW_DISK_MILLIS, days_of_old_certificate};
     use crate::health::verdict::readiness;
 
     /// A follower in a group of three that knows no leader.
