@@ -1,4 +1,4 @@
-//! Tools for operators of a service on [`raft_core`].
+//! The admin API and the command line for operating a service that is built on [`raft_core`].
 //!
 //! The command `raftctl` works on the directory of a stopped node, whatever service the node belongs to:
 //!
@@ -22,21 +22,26 @@
 //! raftctl settings snapshot_entries=1000000 --all      changes a setting of all nodes while they run
 //! ```
 //!
-//! `Raftctl::main` is that whole program, for a build with your own stores. A service that has a command line of its own gets all
-//! commands by `Raftctl` as a subcommand, or only those for stopped nodes by [`OfflineCommand`], which is a [`clap::Subcommand`]:
+//! # Where to start
 //!
-//! ```
-//! use clap::Parser;
-//! use raft_admin::{OfflineCommand, WithConfig};
+//! A program that is built on `raft-service` already has all of this, and only configures it. With
+//! [`raft_core`] alone, take the parts that you need:
 //!
-//! #[derive(Parser)]
-//! enum Orders {
-//!     /// Run a node.
-//!     Serve,
-//!     #[command(flatten)]
-//!     Offline(WithConfig<OfflineCommand>),
-//! }
-//! ```
+//! | to | use |
+//! |---|---|
+//! | build `raftctl` with your own stores, or add its commands to your program | `Raftctl` |
+//! | serve the admin API, the web UI and the metrics | [`server`]: `router` for one group, `HostAdmin` for many |
+//! | serve HTTP with TLS and bounded resources | [`http`] |
+//! | take scheduled backups | [`backup`] |
+//! | replace dead voters automatically | [`autopilot`] |
+//! | create groups by name, and place them on hosts | [`cluster`] |
+//! | assess a group's health in code | [`health`] |
+//! | reload settings on SIGHUP, and stop on a signal | [`reload`], [`signals`] |
+//! | issue certificates in code | `certs` |
+//! | report errors and progress in a command line of your own | [`failure`], [`terminal`] |
+//!
+//! `Raftctl::main` is the whole `raftctl` program. `Raftctl` is also a [`clap::Parser`], so it can be
+//! a subcommand of your own command line, which then calls `Raftctl::run`.
 
 #[cfg(feature = "server")]
 mod actions;
@@ -66,6 +71,7 @@ pub mod signals;
 pub use cli::config_source;
 #[cfg(feature = "certs")]
 pub use cli::offline::certs;
+#[doc(hidden)]
 pub use cli::offline::{DescribeCommand, OfflineCommand, WithConfig};
 #[cfg(feature = "client")]
 #[doc(hidden)]

@@ -95,6 +95,7 @@ pub async fn reload_on_hangup<E: Error>(node: Node, _read: impl Fn() -> Result<C
 }
 
 /// Formats the outcome of a reload as one line.
+#[doc(hidden)]
 pub fn line(node: u64, reloaded: &Result<Reloaded, Failure>) -> String {
     match reloaded {
         Ok(reloaded) => format!("node {node}: {reloaded}"),

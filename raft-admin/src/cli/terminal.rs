@@ -42,6 +42,7 @@ pub fn complain(words: fmt::Arguments<'_>) {
 }
 
 /// Escapes the control characters in `text`, including line feeds and bidirectional overrides.
+#[doc(hidden)]
 pub fn escaped(text: &str) -> String {
     printable::line(text)
 }
@@ -60,6 +61,7 @@ pub fn progress(what: &'static str, total: u64) -> ProgressBar {
 }
 
 /// As [`progress`], for `total` bytes, with their speed.
+#[doc(hidden)]
 pub fn progress_of_bytes(what: &'static str, total: u64) -> ProgressBar {
     progress(what, total).with_style(style(BYTES))
 }
@@ -72,6 +74,7 @@ pub(crate) fn redrawn_text() -> ProgressBar {
 }
 
 /// Replaces the bar with a text and the elapsed time, for work of unknown length.
+#[doc(hidden)]
 pub fn show_text(bar: &ProgressBar, text: String) {
     bar.set_style(style(TEXT));
     bar.set_message(text);

@@ -34,7 +34,7 @@ use super::{read_only, rebuild};
 /// | `migrate` | Copies and compares through the store's traits. | |
 ///
 /// `raftctl` knows only the built-in stores, so `Service::run` gives your program those commands
-/// too. If you have your own command line, add `raft_admin::WithConfig<OfflineCommand>` to it, or
+/// too. If you have your own command line, add `raft_admin::Raftctl` to it as a subcommand, or
 /// build a second program that registers the store and calls `raft_admin::Raftctl::main`.
 pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
     /// Opens the stores of a lone node, and creates them and the directory if there are none.

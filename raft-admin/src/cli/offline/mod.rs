@@ -1,4 +1,20 @@
 //! The commands that work on the data directory of a stopped node.
+//!
+//! `Raftctl` includes them. A program that wants only these, such as `kv`, flattens
+//! [`OfflineCommand`] into its own parser:
+//!
+//! ```
+//! use clap::Parser;
+//! use raft_admin::{OfflineCommand, WithConfig};
+//!
+//! #[derive(Parser)]
+//! enum Orders {
+//!     /// Run a node.
+//!     Serve,
+//!     #[command(flatten)]
+//!     Offline(WithConfig<OfflineCommand>),
+//! }
+//! ```
 
 #[cfg(feature = "client")]
 pub(crate) mod backups;
