@@ -13,7 +13,7 @@ use serde::Serialize;
 
 /// A response, together with a human-readable message about it.
 #[derive(Serialize)]
-pub(crate) struct Told<T> {
+pub(crate) struct WithMessage<T> {
     #[serde(flatten)]
     pub(crate) result: T,
     /// One sentence per line.

@@ -129,7 +129,7 @@ pub(super) struct BucketAccess {
 }
 
 /// A validated destination.
-pub(super) enum Place {
+pub(super) enum ValidDestination {
     Directory(PathBuf),
     #[cfg(feature = "s3")]
     Bucket(BucketAccess),
@@ -153,7 +153,7 @@ impl BackupConfig {
         }
     }
 
-    pub(super) fn place(&self) -> Result<Place, BackupConfigError> {
+    pub(super) fn place(&self) -> Result<ValidDestination, BackupConfigError> {
         let HumanDuration(every) = self.every;
         if every.is_zero() || every.subsec_nanos() != 0 {
             return invalid("backup.every must be whole seconds, at least \"1s\"");
@@ -169,9 +169,11 @@ impl BackupConfig {
             (Some(directory), false) if directory.as_os_str().is_empty() => {
                 invalid("backup.directory is empty: name a directory")
             }
-            (Some(directory), false) => Ok(Place::Directory(directory.clone())),
+            (Some(directory), false) => Ok(ValidDestination::Directory(directory.clone())),
             #[cfg(feature = "s3")]
-            (None, true) => (self.s3.access(|name| std::env::var(name).ok())).map(Place::Bucket),
+            (None, true) => {
+                (self.s3.access(|name| std::env::var(name).ok())).map(ValidDestination::Bucket)
+            }
             #[cfg(not(feature = "s3"))]
             (None, true) => invalid(
                 "[backup.s3] needs the Cargo feature `s3`, which this build lacks: build with `--features s3`, or \

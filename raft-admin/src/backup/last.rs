@@ -15,7 +15,7 @@ use raft_core::node::{Node, ReadMode};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use super::archive::{Archive, Author, Source};
+use super::archive::{Archive, Author, StateToSave};
 use super::config::{BackupConfig, S3Config};
 use super::destination::{Destination, Folders, open_folders};
 use super::name::REPLACED;
@@ -126,7 +126,7 @@ impl LastBackup {
         begin("taking a snapshot", SNAPSHOT_WITHIN)?;
         let name = self.cluster_name.clone();
         let source =
-            Source::open(node, replicas.host(), name, loss == StateLoss::Destruction).await;
+            StateToSave::open(node, replicas.host(), name, loss == StateLoss::Destruction).await;
         let source = source.map_err(io::Error::other)?;
 
         let snapshot = &source.header.backup.snapshot;

@@ -14,7 +14,7 @@ use raft_core::id::GroupId;
 use raft_core::node::{Node, ReadMode};
 use tokio::time::timeout;
 
-use super::archive::{Archive, Author, Source};
+use super::archive::{Archive, Author, StateToSave};
 use super::config::BackupConfig;
 use super::destination::{Folders, open, open_folders};
 use crate::cluster::Directory;
@@ -38,7 +38,7 @@ pub(crate) struct Schedule {
     cluster_name: Option<String>,
     folders: Folders,
     /// The groups that this process led when a round last visited them.
-    led: BTreeMap<GroupId, Led>,
+    led: BTreeMap<GroupId, LedGroup>,
     /// The group after which the next round begins, so that groups which keep failing do not starve the later ones.
     after: Option<GroupId>,
     /// Whether a recovery has left this process's replica of a group out.
@@ -49,7 +49,7 @@ pub(crate) struct Schedule {
     pub(crate) restored_at: u64,
 }
 
-struct Led {
+struct LedGroup {
     archive: Archive,
     /// The last interval in which the group's state was found in the destination.
     done_in: Option<u64>,
@@ -138,7 +138,7 @@ impl Schedule {
 
     /// Takes the groups of the page that ends with `last` out of `self.led`. The caller puts back
     /// only those that this process still leads.
-    fn take_known(&mut self, last: Option<GroupId>) -> BTreeMap<GroupId, Led> {
+    fn take_known(&mut self, last: Option<GroupId>) -> BTreeMap<GroupId, LedGroup> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
         let range = (
             self.after.map_or(Unbounded, Excluded),
@@ -153,9 +153,9 @@ impl Schedule {
         &self,
         replicas: &Replicas,
         node: Node,
-        mut led: Led,
+        mut led: LedGroup,
         now: &(impl Fn() -> u64 + Sync),
-    ) -> (GroupId, Led, io::Result<Done>) {
+    ) -> (GroupId, LedGroup, io::Result<Done>) {
         let identity = node.identity();
         let every = self.config.every.0;
         let now = now();
@@ -197,12 +197,12 @@ impl Schedule {
         (identity.group, led, result)
     }
 
-    fn begin(&self, replicas: &Replicas, group: GroupId, author: Author) -> io::Result<Led> {
+    fn begin(&self, replicas: &Replicas, group: GroupId, author: Author) -> io::Result<LedGroup> {
         let destination = match replicas {
             Replicas::Lone(_) => open(&self.config)?,
             Replicas::Hosted(_) => (self.folders)(&format!("g{group}")),
         };
-        Ok(Led {
+        Ok(LedGroup {
             archive: Archive::new(destination, &self.config, author),
             done_in: None,
         })
@@ -227,7 +227,7 @@ impl Schedule {
         let committed = committed.map_err(io::Error::other)?.get();
 
         let source = async {
-            let source = Source::of(node, replicas.host(), self.cluster_name.clone()).await;
+            let source = StateToSave::of(node, replicas.host(), self.cluster_name.clone()).await;
             source.map_err(io::Error::other)
         };
         let written = match replicas {

@@ -13,7 +13,7 @@ use crate::health::{FAULTY_DIGEST, describe_healing};
 pub(super) const STOPPED: &str = "stopped";
 
 /// The kind and the text of a node's event. `group` is `None` for a lone node.
-pub(super) fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {
+pub(super) fn describe_node_event(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {
     use NodeEvent::{
         BackupRestored, DiskFull, DiskHasRoom, IncarnationSuperseded, InvalidMessageDropped,
         Leaderless, LeadershipChanged, LossFound, MembershipChanged, Obstructed, PeerLostEntries,
@@ -23,7 +23,7 @@ pub(super) fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, Stri
     };
 
     match event {
-        LeadershipChanged(now) => ("leadership_changed", led(now)),
+        LeadershipChanged(now) => ("leadership_changed", describe_leadership(now)),
         Leaderless { lasts, reason } => {
             let text = format!("no leader for {} ms: {reason}", lasts.as_millis());
             ("leaderless", text)
@@ -94,7 +94,7 @@ pub(super) fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, Stri
 }
 
 /// The report for a host's event. `None` for routine events, of which a host has too many.
-pub(super) fn told_of_host(event: &HostEvent) -> Option<EventReport> {
+pub(super) fn describe_host_event(event: &HostEvent) -> Option<EventReport> {
     match event {
         HostEvent::Stopped {
             reason: StopReason::Shutdown,
@@ -148,7 +148,7 @@ pub(super) fn title(group: &GroupInfo) -> String {
     }
 }
 
-fn led(now: &Leadership) -> String {
+fn describe_leadership(now: &Leadership) -> String {
     let leader = match now.leader {
         Some(leader) => format!("node {leader} leads"),
         None => "no leader is known".to_owned(),

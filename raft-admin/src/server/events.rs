@@ -14,7 +14,7 @@ use raft_core::node::{EventStream, Node, NodeEvent};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::event_texts::{STOPPED, told, told_of_host};
+use super::event_texts::{STOPPED, describe_host_event, describe_node_event};
 use crate::api::{EventReport, now};
 use crate::erased::{boxed, keep_running};
 use crate::health::TASK_PANICKED;
@@ -23,13 +23,13 @@ use crate::http::OpenStream;
 /// The recent events of a node or a host, in a bounded buffer.
 #[derive(Debug, Default)]
 pub(super) struct RecentEvents {
-    events: Mutex<VecDeque<Kept>>,
+    events: Mutex<VecDeque<StoredEvent>>,
     /// The number of events that were ever added.
     added: watch::Sender<usize>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct StoredEvent {
     /// The number of events that were added before this one.
     number: usize,
     /// Unlike the time in the report, this is monotonic.
@@ -74,7 +74,8 @@ impl RecentEvents {
     pub(super) fn of(node: &Node, group: Option<u64>) -> Arc<Self> {
         let mut lost = LostPeers::default();
         let tell = move |event: &NodeEvent| {
-            let (kind, text) = (!lost.is_repeated(event)).then(|| told(event, group))?;
+            let (kind, text) =
+                (!lost.is_repeated(event)).then(|| describe_node_event(event, group))?;
             Some(News::from(text).into_event(kind))
         };
         Self::collect(node.id(), node.events(), tell)
@@ -82,7 +83,7 @@ impl RecentEvents {
 
     /// As [`RecentEvents::of`], for the events of a host that need attention.
     pub(super) fn of_host(host: &Host) -> Arc<Self> {
-        Self::collect(host.id(), host.events(), told_of_host)
+        Self::collect(host.id(), host.events(), describe_host_event)
     }
 
     /// Spawns the task that collects `events`. It takes the stream and no node handle, because a
@@ -153,7 +154,7 @@ impl RecentEvents {
         }
 
         let number = *self.added.borrow();
-        events.push_back(Kept {
+        events.push_back(StoredEvent {
             number,
             at: Instant::now(),
             report: EventReport {
@@ -210,7 +211,7 @@ impl RecentEvents {
 }
 
 /// Drops the oldest event of the most frequent kind, so that routine events do not push an outage out.
-fn make_room(events: &mut VecDeque<Kept>) {
+fn make_room(events: &mut VecDeque<StoredEvent>) {
     let mut counts = BTreeMap::<&str, usize>::new();
     for event in &*events {
         *counts.entry(&event.report.kind).or_default() += 1;
@@ -279,12 +280,12 @@ mod tests {
     fn the_events_of_a_host_have_their_group_or_their_link_as_fields() {
         let group = GroupId::new(7);
         let error = raft_core::host::GroupError::Unknown(group);
-        let failed = told_of_host(&HostEvent::Failed { group, error }).unwrap();
+        let failed = describe_host_event(&HostEvent::Failed { group, error }).unwrap();
         assert_eq!((failed.groups, failed.link), (vec![7], None));
 
         let peer = NodeId::new(2);
         let link = raft_core::host::LinkState::Down;
-        let changed = told_of_host(&HostEvent::LinkChanged { peer, link }).unwrap();
+        let changed = describe_host_event(&HostEvent::LinkChanged { peer, link }).unwrap();
         assert_eq!(
             (changed.groups, changed.link),
             (vec![], Some("down".into()))

@@ -15,7 +15,7 @@ use raft_core::id::GroupId;
 use raft_http::access::{Access, Right};
 
 use super::fence::Fence;
-use super::host_state::{HostApi, HostShared};
+use super::host_state::{HostAdminState, HostApi};
 use super::locate;
 use super::options::AdminOptions;
 use super::routes::{self, ReplicaFinder};
@@ -41,7 +41,7 @@ impl HostAdmin {
 
     /// Not generic, so that the tasks are compiled here, and not in each program.
     fn start(host: Host, options: AdminOptions) -> Self {
-        let api = HostShared::new(host, &options);
+        let api = HostAdminState::new(host, &options);
         tasks::start(&api.admin, &options);
         api.spawn("readiness", &api, tasks::host::enter_service);
         api.spawn("links", &api, tasks::host::watch_links);

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
 use super::options::AdminOptions;
-use super::replica::Api;
+use super::replica::ReplicaApi;
 use super::state::Admin;
 use super::urls::Location;
 use super::usage::UsageMeter;
@@ -28,9 +28,9 @@ use crate::health::{Answers, HostProbe};
 use crate::replicas::Replicas;
 
 /// A handle to the admin API of a host.
-pub(crate) type HostApi = Arc<HostShared>;
+pub(crate) type HostApi = Arc<HostAdminState>;
 
-pub(crate) struct HostShared {
+pub(crate) struct HostAdminState {
     pub(super) host: Host,
     pub(super) admin: Arc<Admin>,
     pub(super) unnamed_loss: watch::Sender<Option<PathBuf>>,
@@ -41,7 +41,7 @@ pub(crate) struct HostShared {
 /// Limits the groups that a report names, because it must not grow with the number of groups.
 const NAMED_GROUPS_MAX: usize = 10;
 
-impl std::ops::Deref for HostShared {
+impl std::ops::Deref for HostAdminState {
     type Target = Admin;
 
     fn deref(&self) -> &Admin {
@@ -49,7 +49,7 @@ impl std::ops::Deref for HostShared {
     }
 }
 
-impl HostShared {
+impl HostAdminState {
     pub(super) fn new(host: Host, options: &AdminOptions) -> HostApi {
         let admin = Admin::new(Replicas::Hosted(host.clone()), options);
         let answers = match other_urls(&admin).is_empty() {
@@ -69,8 +69,8 @@ impl HostShared {
     }
 
     /// The API of a running replica, for one request or one job. The error says why the replica does not run.
-    pub(super) async fn replica(&self, group: GroupId) -> Result<Api, Problem> {
-        if let Some(replica) = Api::of_group(&self.admin, group) {
+    pub(super) async fn replica(&self, group: GroupId) -> Result<ReplicaApi, Problem> {
+        if let Some(replica) = ReplicaApi::of_group(&self.admin, group) {
             return Ok(replica);
         }
 
@@ -78,7 +78,7 @@ impl HostShared {
         // Operators may look at the directory's own group, which the host hides.
         if let Some(node) = HostLayer::new(self.host.clone()).node(group) {
             if summary.is_none() || self.host.node(group).is_some() {
-                return Ok(Api::new(&self.admin, node));
+                return Ok(ReplicaApi::new(&self.admin, node));
             }
             return Err(Problem::unavailable(&format!(
                 "the replica on host {} is not of the group {group} that the cluster directory has recorded: ask a different \

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use raft_cluster::internal::group_name::may_be_named;
 use raft_core::id::GroupId;
 
-use super::host_state::{HostShared, other_urls};
+use super::host_state::{HostAdminState, other_urls};
 use super::survey::ANSWER_WITHIN;
 use super::urls::Location;
 use crate::api::{NodeReport, Problem};
@@ -32,7 +32,7 @@ pub(super) enum Whereabouts {
 /// Asks all other hosts concurrently, except the `failed` ones. Returns the first whose replica
 /// knows a leader and is fit to serve, or else any that has a replica.
 pub(super) async fn search(
-    api: &HostShared,
+    api: &HostAdminState,
     group: GroupId,
     failed: &BTreeSet<u64>,
 ) -> Whereabouts {
@@ -61,7 +61,11 @@ pub(super) async fn search(
     result
 }
 
-async fn status_at(api: &HostShared, host: u64, group: GroupId) -> Result<NodeReport, Whereabouts> {
+async fn status_at(
+    api: &HostAdminState,
+    host: u64,
+    group: GroupId,
+) -> Result<NodeReport, Whereabouts> {
     let url = Location::from(api.url_of_host(host).ok_or(Whereabouts::Unknown)?);
     let path = format!("/groups/{group}/status");
     match api
@@ -80,7 +84,7 @@ async fn status_at(api: &HostShared, host: u64, group: GroupId) -> Result<NodeRe
 
 /// The error for a request to a group of which this host runs no replica. Its status is 404 only if the group is known not
 /// to exist.
-pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
+pub(super) async fn absence(api: &HostAdminState, group: GroupId) -> Problem {
     // The caller may have resolved a name in a stale copy of the directory, and the name may now
     // have another group.
     let record = api.directory.as_ref().and_then(|it| it.cached(group));
@@ -111,7 +115,7 @@ async fn check_name_is_free(directory: &Directory, group: GroupId) -> Result<(),
     Ok(())
 }
 
-async fn absence_of_id(api: &HostShared, group: GroupId) -> Problem {
+async fn absence_of_id(api: &HostAdminState, group: GroupId) -> Problem {
     if let Ok(Some(destroyed)) = api.host.destroyed(group).await {
         return destroyed.into();
     }
@@ -163,7 +167,7 @@ async fn absence_of_id(api: &HostShared, group: GroupId) -> Problem {
 }
 
 /// Whether this host knows as many others as its configuration lists.
-fn has_met_all_hosts(api: &HostShared) -> bool {
+fn has_met_all_hosts(api: &HostAdminState) -> bool {
     let own = api.urls.url(api.id.get());
     let listed = api
         .urls

@@ -86,7 +86,7 @@ use raft_core::host::Host;
 use raft_core::node::Node;
 
 use crate::replicas::Replicas;
-use replica::Api;
+use replica::ReplicaApi;
 use state::Admin;
 
 /// The admin API of `node`. Nest it at a path of your choice, for example `/raft`. Call this within a Tokio
@@ -137,7 +137,7 @@ fn start(node: Node, options: AdminOptions) -> Router {
             publish(id, Measured::Lone(admin, group), every)
         });
     }
-    routes::of_node(Api::new(&admin, node), &options.access)
+    routes::of_node(ReplicaApi::new(&admin, node), &options.access)
 }
 
 /// The admin API of `host`, with the same access control and options as that of a [node](router). Nest it at a path of your

@@ -1,6 +1,6 @@
 //! The context in which a route or a task works on one replica.
 //!
-//! A lone node and a host share the routes of a group. Each handler extracts an [`Api`], which
+//! A lone node and a host share the routes of a group. Each handler extracts an [`ReplicaApi`], which
 //! pairs the addressed replica with the process-wide [`Admin`].
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::health::Unmigrated;
 
 /// One replica together with the process's admin API, for the duration of a request or a job.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub(crate) struct ReplicaApi {
     pub(super) node: Node,
     pub(super) admin: Arc<Admin>,
     pub(super) surveys: Arc<Surveys>,
@@ -26,9 +26,9 @@ pub(crate) struct Api {
 
 /// The request extension that names the addressed replica. Its error is returned only by a handler,
 /// after the permission check, so that an unauthorized client does not learn it.
-pub(super) type Addressed = Result<Api, Problem>;
+pub(super) type Addressed = Result<ReplicaApi, Problem>;
 
-impl std::ops::Deref for Api {
+impl std::ops::Deref for ReplicaApi {
     type Target = Admin;
 
     fn deref(&self) -> &Admin {
@@ -36,7 +36,7 @@ impl std::ops::Deref for Api {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Api {
+impl<S: Sync> FromRequestParts<S> for ReplicaApi {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Addressed {
@@ -47,7 +47,7 @@ impl<S: Sync> FromRequestParts<S> for Api {
     }
 }
 
-impl Api {
+impl ReplicaApi {
     pub(super) fn new(admin: &Arc<Admin>, node: Node) -> Self {
         Self {
             node,

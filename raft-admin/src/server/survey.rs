@@ -12,7 +12,7 @@ use raft_cluster::internal::previous_release::add_condition_events;
 use raft_core::node::Status;
 use tokio::time::Instant;
 
-use super::replica::Api;
+use super::replica::ReplicaApi;
 use super::state::BackupMeter;
 use super::urls::Location;
 use crate::api::{ConditionKind, NodeCondition, NodeView, now};
@@ -25,7 +25,7 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 /// The age up to which a survey counts as recent.
 const RECENT: Duration = Duration::from_secs(30);
 
-pub(super) async fn own_view(api: &Api) -> NodeView {
+pub(super) async fn own_view(api: &ReplicaApi) -> NodeView {
     let id = api.node.id().get();
     let status = api.node.status().await;
     let (report, error) = match &status {
@@ -72,7 +72,7 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
 }
 
 /// `status` is `None` if the node has stopped.
-fn conditions(api: &Api, status: Option<&Status>) -> Vec<NodeCondition> {
+fn conditions(api: &ReplicaApi, status: Option<&Status>) -> Vec<NodeCondition> {
     let snapshot = status.and_then(snapshot_condition);
     let unknown = status
         .and_then(|status| status.unknown_entry.clone())
@@ -98,11 +98,11 @@ fn snapshot_condition(status: &Status) -> Option<NodeCondition> {
 /// Asks all nodes at the same time.
 ///
 /// The future is boxed, because the compiler would prove again for each route and task that all of it is `Send`.
-pub(super) fn survey(api: &Api) -> BoxFuture<'_, ClusterReport> {
+pub(super) fn survey(api: &ReplicaApi) -> BoxFuture<'_, ClusterReport> {
     Box::pin(ask_all(api))
 }
 
-async fn ask_all(api: &Api) -> ClusterReport {
+async fn ask_all(api: &ReplicaApi) -> ClusterReport {
     let own = own_view(api).await;
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
@@ -119,7 +119,7 @@ async fn ask_all(api: &Api) -> ClusterReport {
     judge(api, others, own)
 }
 
-fn judge(api: &Api, mut others: Vec<NodeView>, mut own: NodeView) -> ClusterReport {
+fn judge(api: &ReplicaApi, mut others: Vec<NodeView>, mut own: NodeView) -> ClusterReport {
     set_strangers_apart(&mut own, &mut others, &api.urls.others);
     others.push(own);
     ClusterReport::new(others)
@@ -127,7 +127,7 @@ fn judge(api: &Api, mut others: Vec<NodeView>, mut own: NodeView) -> ClusterRepo
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
 /// current, so a leader still notices a silent follower at once.
-pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
+pub(super) async fn recent_survey(api: &ReplicaApi) -> ClusterReport {
     let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
         Some((_, others)) => judge(api, others, own_view(api).await),
@@ -135,7 +135,7 @@ pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
     }
 }
 
-async fn view_of(api: &Api, id: u64) -> NodeView {
+async fn view_of(api: &ReplicaApi, id: u64) -> NodeView {
     let url = api.url(id);
     let asked = match &url {
         Some(url) => ask_for_view(api, id, &Location::from(url.clone())).await,
@@ -157,7 +157,7 @@ async fn view_of(api: &Api, id: u64) -> NodeView {
 
 /// Asks node `id` for its view, and remembers its version and its clock. The error is a
 /// human-readable message.
-async fn ask_for_view(api: &Api, id: u64, node: &Location) -> Result<NodeView, String> {
+async fn ask_for_view(api: &ReplicaApi, id: u64, node: &Location) -> Result<NodeView, String> {
     let sent = now();
     let mut view: NodeView = api
         .ask(node, (Method::GET, "/node"), &(), ANSWER_WITHIN)
@@ -234,7 +234,7 @@ mod tests {
         let node = Node::builder(1, stores, network.transport(1), Nothing).start();
         let node = node.await.unwrap();
         let admin = Admin::new(Replicas::Lone(node.clone()), &Access::Loopback.into());
-        let api = Api::new(&admin, node);
+        let api = ReplicaApi::new(&admin, node);
         let surveyed_at = || api.surveys.last.borrow().as_ref().unwrap().0;
         survey(&api).await;
         for (passes, is_reused) in [(RECENT / 2, true), (RECENT / 2, false), (RECENT / 2, true)] {

@@ -24,14 +24,14 @@ use crate::http::host_and_port;
 pub(super) struct Urls {
     /// This node, if it has a URL.
     own: Option<u64>,
-    known: Mutex<BTreeMap<u64, Entry>>,
+    known: Mutex<BTreeMap<u64, UrlEntry>>,
     /// The configured URLs. One of them may stand for several nodes.
     pub(super) others: Vec<String>,
 }
 
 /// The URL of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct UrlEntry {
     pub(super) url: String,
     /// When the node's API started, by the clock of its machine. An entry with a later time
     /// replaces one with an earlier time.
@@ -41,7 +41,7 @@ pub(super) struct Entry {
     pub(super) is_host: bool,
 }
 
-impl Entry {
+impl UrlEntry {
     /// The entry as a lone node of `group` needs it: a host's URL then points to that group.
     pub(super) fn for_group(&self, group: u64) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl Entry {
         }
     }
 
-    /// Reverses [`Entry::for_group`].
+    /// Reverses [`UrlEntry::for_group`].
     pub(super) fn for_host(mut self, group: u64) -> Self {
         if let Some(url) = self.url.strip_suffix(&format!("/groups/{group}")) {
             (self.url, self.is_host) = (url.to_owned(), true);
@@ -77,7 +77,7 @@ impl Urls {
             let is_host = false;
             (
                 own.get(),
-                Entry {
+                UrlEntry {
                     url,
                     since,
                     is_host,
@@ -103,7 +103,7 @@ impl Urls {
 
     /// Adds a URL that the node once had, unless one is known.
     pub(super) fn recall(&self, node: u64, url: String, is_host: bool) {
-        let entry = Entry {
+        let entry = UrlEntry {
             url,
             since: RECALLED,
             is_host,
@@ -142,7 +142,7 @@ impl Urls {
         self.known().keys().copied().collect()
     }
 
-    pub(super) fn learn(&self, news: BTreeMap<u64, Entry>) {
+    pub(super) fn learn(&self, news: BTreeMap<u64, UrlEntry>) {
         let mut known = self.known();
         for (node, entry) in news {
             if self.own == Some(node) {
@@ -164,7 +164,7 @@ impl Urls {
         }
     }
 
-    pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
+    pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, UrlEntry>> {
         self.known.lock()
     }
 }
@@ -218,8 +218,8 @@ impl fmt::Display for Location {
 mod tests {
     use super::*;
 
-    fn entry(url: &str, since: u64) -> Entry {
-        Entry {
+    fn entry(url: &str, since: u64) -> UrlEntry {
+        UrlEntry {
             url: url.into(),
             since,
             is_host: false,

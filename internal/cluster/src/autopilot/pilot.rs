@@ -24,9 +24,9 @@ pub const CHANGE_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Pilot {
     settings: Autopilot,
-    watch: Watch,
+    watch: SilenceTracker,
     /// What operators have already been told about the current decision.
-    pub told: Told,
+    pub told: SentEvents,
 }
 
 /// The result of a check that has found a dead member.
@@ -55,8 +55,8 @@ impl Pilot {
     pub fn new(settings: Autopilot) -> Self {
         Self {
             settings,
-            watch: Watch::default(),
-            told: Told::default(),
+            watch: SilenceTracker::default(),
+            told: SentEvents::default(),
         }
     }
 
@@ -135,13 +135,13 @@ impl Pilot {
 /// Measures each member's silence by counting checks. The leader's own figure is not enough,
 /// because it includes any time for which the leader's process was paused.
 #[derive(Debug, Default)]
-struct Watch {
+struct SilenceTracker {
     term: u64,
     /// For each silent member, in milliseconds.
     silence: BTreeMap<u64, u64>,
 }
 
-impl Watch {
+impl SilenceTracker {
     /// Counts one check, and returns the report with each member's silence limited to what was
     /// observed.
     fn observe(&mut self, mut report: NodeReport) -> NodeReport {
@@ -165,12 +165,12 @@ impl Watch {
 
 /// What has already been reported about the current decision, so that no event is repeated.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct SentEvents {
     commands: Option<String>,
     failure: Option<String>,
 }
 
-impl Told {
+impl SentEvents {
     /// Records the decision, and returns whether it differs from the previous one.
     fn is_new_decision(&mut self, decision: Option<&Decision>) -> bool {
         let commands = decision.map(Decision::commands);
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn silence_during_a_pause_of_the_leader_does_not_count() {
-        let mut watch = Watch::default();
+        let mut watch = SilenceTracker::default();
         let mut look = |term, last_contact| {
             let mut report = leader([last_contact, 0]);
             report.term = term;
@@ -227,7 +227,7 @@ mod tests {
             dead,
             silent: Duration::from_secs(700),
         };
-        let mut told = Told::default();
+        let mut told = SentEvents::default();
         for (dead, reason, is_news, is_told) in [
             (3, "busy", true, true),
             (3, "busy", false, false),

@@ -10,9 +10,9 @@ use raft_core::internal::cluster::Holding;
 use super::creation::{bootstrap, has_room};
 use super::destruction::destroy_here;
 use super::last_backup::back_up_here;
-use super::local::{Local, SLICE};
+use super::local::{LocalContext, SLICE};
 use super::messages::{Answer, Claim, Hello, Question, Request};
-use super::permits::Room;
+use super::permits::SpareCapacity;
 use super::readmission::readmit;
 use super::report::own_waits;
 use super::restore;
@@ -21,7 +21,7 @@ use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
 
-pub(super) async fn answer(local: &Local, request: Request) -> Answer {
+pub(super) async fn answer(local: &LocalContext, request: Request) -> Answer {
     // A different program may have taken over the URL.
     let is_meant = request.cluster == local.host.identity().cluster.to_string()
         && request.to.is_none_or(|id| id == local.id);
@@ -52,7 +52,7 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
     answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
 }
 
-fn greet(local: &Local, hello: &Hello) -> Answer {
+fn greet(local: &LocalContext, hello: &Hello) -> Answer {
     let own = local.hello();
     if local.contacts.lock().hear(&own, hello) {
         local.inboxes.formation.wake();
@@ -60,7 +60,7 @@ fn greet(local: &Local, hello: &Hello) -> Answer {
     Answer::Hello(own)
 }
 
-async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
+async fn admit(local: &LocalContext, host: u64, profile: Profile) -> Result<Answer, Problem> {
     let current = local.refreshed().await?;
     let change = HostChange::Register(profile);
     if let Err(reason) = current.copy.read().revised_host(host, &change) {
@@ -82,7 +82,11 @@ async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Pro
 
 /// Admits a host whose disk belongs to a different cluster, but only if this directory expects that
 /// very host. Its id alone is no proof, because the other cluster may use the same node ids.
-async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
+async fn admit_if_listed(
+    local: &LocalContext,
+    host: u64,
+    profile: Profile,
+) -> Result<Answer, Problem> {
     let record = local.roster().into_iter().find(|it| it.id == host);
     let has_address = record
         .as_ref()
@@ -106,13 +110,13 @@ async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<A
 
 /// Starts the leadership transfers in the background, because they may outlast the sender's
 /// timeout.
-fn rebalance(local: &Local) -> Answer {
+fn rebalance(local: &LocalContext) -> Answer {
     let host = local.host.clone();
     tokio::spawn(boxed(async move { drop(host.rebalance().await) }));
     Answer::Done
 }
 
-pub(super) async fn observe(local: &Local) -> Result<HostObservation, Problem> {
+pub(super) async fn observe(local: &LocalContext) -> Result<HostObservation, Problem> {
     let status = local.host.status().await?;
     Ok(HostObservation {
         id: local.id,
@@ -123,14 +127,14 @@ pub(super) async fn observe(local: &Local) -> Result<HostObservation, Problem> {
 }
 
 async fn permit(
-    local: &Local,
+    local: &LocalContext,
     leader: u64,
     running: &[Claim],
     mut wanted: Vec<Claim>,
 ) -> Result<Answer, Problem> {
     let id = local.id;
     let status = local.host.status().await?;
-    let mut room = Room::of(&local.host, &status);
+    let mut room = SpareCapacity::of(&local.host, &status);
     if !local.current()?.copy.read().is_active(id) {
         room.closed = Some(format!("host {id} is not active"));
     }

@@ -13,17 +13,17 @@ use raft_core::internal::cluster::Holding;
 use raft_core::membership::Membership;
 use tokio::time::Instant;
 
-use super::current::Current;
+use super::current::CurrentReplica;
 use super::destruction::is_being_destroyed;
 use super::eligibility::check_sole_cluster;
 use super::errors::{invalid, rejected};
-use super::local::{ANSWER_WITHIN, Local};
+use super::local::{ANSWER_WITHIN, LocalContext};
 use super::messages::{Answer, Question};
 use super::options::check_replicas;
-use super::permits::Room;
+use super::permits::SpareCapacity;
 use super::placement::{fill, is_silent};
 use super::reserved::check_creation;
-use super::state::{Command, GroupChange, GroupEntry, Phase, State};
+use super::state::{Command, DirectoryData, GroupChange, GroupEntry, Phase};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
 use crate::group_name::is_name_of;
@@ -36,7 +36,7 @@ const FULL_LASTS: Duration = Duration::from_secs(10);
 
 /// The progress of one caller in creating a group.
 pub(super) struct Creation<'a> {
-    local: &'a Local,
+    local: &'a LocalContext,
     new: NewPlacedGroup,
     replicas: u8,
     /// The reservation that this caller has last worked on.
@@ -56,7 +56,7 @@ struct Attempt {
 }
 
 impl<'a> Creation<'a> {
-    pub(super) fn new(local: &'a Local, new: NewPlacedGroup) -> Result<Self, Problem> {
+    pub(super) fn new(local: &'a LocalContext, new: NewPlacedGroup) -> Result<Self, Problem> {
         let replicas = new.replicas.unwrap_or(local.options.default_replicas());
         check_replicas(replicas).map_err(|reason| invalid(&reason))?;
         check_label(&new.label)?;
@@ -141,7 +141,7 @@ impl<'a> Creation<'a> {
 
     /// The record of the group to create, whichever caller has reserved it. `None` if there is none
     /// yet. Fails if the id or the name belongs to a different group.
-    fn claim(&self, current: &Current) -> Result<Option<(u64, GroupEntry)>, Problem> {
+    fn claim(&self, current: &CurrentReplica) -> Result<Option<(u64, GroupEntry)>, Problem> {
         let state = current.copy.read();
         check_creation(&state, &self.new, self.restore)?;
 
@@ -176,7 +176,7 @@ impl<'a> Creation<'a> {
         }
     }
 
-    fn reservation(&self, current: &Current) -> Result<Command, Problem> {
+    fn reservation(&self, current: &CurrentReplica) -> Result<Command, Problem> {
         let label = &self.new.label;
         let id = self.new.id.or_else(|| current.copy.read().next_id(label));
         let id = id.ok_or_else(|| {
@@ -251,7 +251,7 @@ impl<'a> Creation<'a> {
 /// unless they make a quorum of the group's eventual size, so that its first writes are as durable
 /// as later ones.
 pub(super) fn initial_voters(
-    local: &Local,
+    local: &LocalContext,
     group: u64,
     kept: Vec<u64>,
     replicas: u8,
@@ -290,9 +290,9 @@ pub(super) fn initial_voters(
 }
 
 /// Answers [`Question::Room`].
-pub(super) async fn has_room(local: &Local) -> Answer {
+pub(super) async fn has_room(local: &LocalContext) -> Answer {
     match local.host.status().await {
-        Ok(status) => Room::of(&local.host, &status)
+        Ok(status) => SpareCapacity::of(&local.host, &status)
             .closed
             .map_or(Answer::Done, Answer::Rejected),
         Err(reason) => Answer::Failed(reason.to_string()),
@@ -300,7 +300,7 @@ pub(super) async fn has_room(local: &Local) -> Answer {
 }
 
 /// Answers [`Question::Bootstrap`].
-pub(super) async fn bootstrap(local: &Local, id: u64) -> Answer {
+pub(super) async fn bootstrap(local: &LocalContext, id: u64) -> Answer {
     let done = async {
         // An outdated copy would let a host that has lost its disk bootstrap a live group a second time.
         let current = local.refreshed().await?;
@@ -328,8 +328,8 @@ pub(super) async fn bootstrap(local: &Local, id: u64) -> Answer {
 
 /// Creates this host's replica if the group is still being created. `current` must have been refreshed.
 pub(super) async fn start_replica(
-    local: &Local,
-    current: &Current,
+    local: &LocalContext,
+    current: &CurrentReplica,
     id: u64,
     within: Duration,
 ) -> Result<(), GroupError> {
@@ -348,7 +348,7 @@ pub(super) async fn start_replica(
 }
 
 /// The label of a group that is being created, and its voters with their addresses.
-fn initial_members(state: &State, id: u64) -> Option<(String, Vec<(u64, String)>)> {
+fn initial_members(state: &DirectoryData, id: u64) -> Option<(String, Vec<(u64, String)>)> {
     let entry = state
         .groups
         .get(&id)

@@ -16,13 +16,13 @@ use super::state::{Command, LocalCopy};
 use crate::api::Problem;
 
 /// This host's running replica of the directory.
-pub(super) struct Current {
+pub(super) struct CurrentReplica {
     pub(super) node: Node,
     pub(super) copy: Arc<LocalCopy>,
     pub(super) within: Duration,
 }
 
-impl Current {
+impl CurrentReplica {
     pub(super) fn epoch(&self) -> u64 {
         self.node.identity().epoch.get()
     }

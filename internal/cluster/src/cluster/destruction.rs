@@ -13,7 +13,7 @@ use raft_core::internal::cluster::Holding;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::errors::{no_group, rejected};
-use super::local::{ANSWER_WITHIN, Local};
+use super::local::{ANSWER_WITHIN, LocalContext};
 use super::messages::{Answer, Question};
 use super::placement::{is_silent, without};
 use super::report::is_reachable;
@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// `bootstrap` is the record's bootstrap id before the first attempt. It keeps a retry from
 /// destroying a different group that has taken over the id.
 pub(super) async fn destroy(
-    local: &Local,
+    local: &LocalContext,
     id: u64,
     bootstrap: Option<FoundingId>,
 ) -> Result<(), Problem> {
@@ -69,7 +69,7 @@ pub(super) async fn destroy(
     )))
 }
 
-async fn ask_voters(local: &Local, id: u64, entry: &GroupEntry) -> Answer {
+async fn ask_voters(local: &LocalContext, id: u64, entry: &GroupEntry) -> Answer {
     let hosts = local.roster();
     let group = entry.record(id);
 
@@ -95,7 +95,7 @@ async fn ask_voters(local: &Local, id: u64, entry: &GroupEntry) -> Answer {
 }
 
 /// Answers [`Question::Destroy`].
-pub(super) async fn destroy_here(local: &Local, id: u64) -> Result<Answer, Problem> {
+pub(super) async fn destroy_here(local: &LocalContext, id: u64) -> Result<Answer, Problem> {
     let group = GroupId::new(id);
     let is_unused = current_entry(local, id).await?.phase == Phase::Creating;
     if !is_unused {
@@ -116,7 +116,10 @@ pub(super) async fn destroy_here(local: &Local, id: u64) -> Result<Answer, Probl
 }
 
 /// Returns when the group has committed its destruction, and this host has deleted its replica. Needs no directory.
-pub(super) async fn commit_destruction(local: &Local, group: GroupId) -> Result<(), Problem> {
+pub(super) async fn commit_destruction(
+    local: &LocalContext,
+    group: GroupId,
+) -> Result<(), Problem> {
     let deadline = Instant::now() + local.quorum_within();
     let mut pause = PAUSE_MIN;
 
@@ -148,7 +151,7 @@ pub(super) async fn commit_destruction(local: &Local, group: GroupId) -> Result<
 /// A replica that knows a leader is not examined. It is deleted as soon as the destruction commits,
 /// so a destruction that it has not heard of has not returned to its caller yet.
 pub(super) async fn is_being_destroyed(
-    local: &Local,
+    local: &LocalContext,
     group: &GroupRecord,
 ) -> Result<bool, Problem> {
     let id = GroupId::new(group.id);
@@ -176,7 +179,7 @@ pub(super) async fn is_being_destroyed(
 
 /// Whether this report of a tombstone ends the group's record, or already has. It does not if an
 /// operator has brought the group back.
-fn ends_record(local: &Local, id: u64, report: &GroupChange) -> bool {
+fn ends_record(local: &LocalContext, id: u64, report: &GroupChange) -> bool {
     local.copy().is_none_or(|copy| {
         let revised = copy.read().revised_group(id, report);
         revised.is_ok_and(|it| it.phase != Phase::Live)
@@ -186,7 +189,7 @@ fn ends_record(local: &Local, id: u64, report: &GroupChange) -> bool {
 /// Waits until no reachable host resolves `name` to the destroyed group. Each host looks names up
 /// in its own copy of the directory, so a client could otherwise still get that group from the next
 /// host. A host that does not answer only delays the caller.
-pub(super) async fn await_other_copies(local: &Local, id: u64, name: &str) {
+pub(super) async fn await_other_copies(local: &LocalContext, id: u64, name: &str) {
     let mut hosts = local.roster();
     hosts.retain(|it| it.id != local.id && !it.is_silent && it.state != HostState::Retired);
 
@@ -194,7 +197,7 @@ pub(super) async fn await_other_copies(local: &Local, id: u64, name: &str) {
     drop(timeout(ANSWER_WITHIN, all).await);
 }
 
-async fn await_copy(local: &Local, host: u64, id: u64, name: &str) {
+async fn await_copy(local: &LocalContext, host: u64, id: u64, name: &str) {
     let mut pause = PAUSE_MIN;
 
     loop {
@@ -209,7 +212,7 @@ async fn await_copy(local: &Local, host: u64, id: u64, name: &str) {
     }
 }
 
-async fn current_entry(local: &Local, id: u64) -> Result<GroupEntry, Problem> {
+async fn current_entry(local: &LocalContext, id: u64) -> Result<GroupEntry, Problem> {
     let current = local.refreshed().await?;
     current.check_complete()?;
 

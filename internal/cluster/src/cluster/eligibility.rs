@@ -5,7 +5,7 @@
 
 use raft_core::id::{FoundingId, GroupId};
 
-use super::local::Local;
+use super::local::LocalContext;
 use super::messages::Hello;
 use super::state::{Phase, was_removed};
 use crate::api::Problem;
@@ -14,7 +14,7 @@ use crate::directory_id::are_related;
 use crate::group_name::may_be_named;
 
 /// The reason why clients must not be sent to this host, with the remedy.
-pub(super) fn outsider_reason(local: &Local) -> Option<String> {
+pub(super) fn outsider_reason(local: &LocalContext) -> Option<String> {
     if let Some(exclusion) = local.outranked() {
         return Some(exclusion.reason);
     }
@@ -41,7 +41,7 @@ pub(super) fn outsider_reason(local: &Local) -> Option<String> {
 
 /// Whether the configuration or any greeting shows that this host's cluster has, or has had, a
 /// directory.
-pub(super) fn expects_directory(local: &Local) -> bool {
+pub(super) fn expects_directory(local: &LocalContext) -> bool {
     let own = local.hello();
     let contacts = local.contacts.lock();
     let mut all = contacts.hellos.values().chain([&own]);
@@ -50,7 +50,7 @@ pub(super) fn expects_directory(local: &Local) -> bool {
 
 /// Fails while this host is in contact with a second cluster of the same name. A group that is
 /// unknown here may exist there, so it must be neither created nor reported as absent.
-pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
+pub(super) fn check_sole_cluster(local: &LocalContext) -> Result<(), Problem> {
     let mut foreign = Vec::from_iter(local.contacts.lock().foreign.values().cloned());
     foreign.retain(|it| it.is_led && !is_retired_here(local, it));
 
@@ -66,7 +66,7 @@ pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
 
 /// Whether this cluster has retired the host that sent `hello`. Such a host stops serving as soon
 /// as it learns that, so it is not a second cluster.
-fn is_retired_here(local: &Local, hello: &Hello) -> bool {
+fn is_retired_here(local: &LocalContext, hello: &Hello) -> bool {
     let is_outranked = hello.directory < local.view().directory_id();
     is_outranked
         && local.roster().iter().any(|host| {
@@ -77,7 +77,7 @@ fn is_retired_here(local: &Local, hello: &Hello) -> bool {
 }
 
 /// The bootstrap id of a live group, according to this host's copy of the directory.
-pub(super) fn recorded_bootstrap(local: &Local, group: GroupId) -> Option<FoundingId> {
+pub(super) fn recorded_bootstrap(local: &LocalContext, group: GroupId) -> Option<FoundingId> {
     let copy = local.copy()?;
     let state = copy.read();
     let entry = state.groups.get(&group.get())?;
@@ -85,7 +85,7 @@ pub(super) fn recorded_bootstrap(local: &Local, group: GroupId) -> Option<Foundi
 }
 
 /// Whether this host's replica may have a different history than the cluster's group with that id.
-pub(super) fn must_not_serve(local: &Local, group: GroupId, bootstrap: FoundingId) -> bool {
+pub(super) fn must_not_serve(local: &LocalContext, group: GroupId, bootstrap: FoundingId) -> bool {
     let view = local.view();
     let Some(own) = view.directory_id() else {
         return false;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::answer::answer;
 use super::creation::{Creation, check_label};
-use super::current::{Current, UPGRADE_NEEDED};
+use super::current::{CurrentReplica, UPGRADE_NEEDED};
 use super::destruction::{await_other_copies, commit_destruction, destroy, is_being_destroyed};
 use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
@@ -25,11 +25,11 @@ use super::eligibility::{
 use super::errors::{invalid, no_group, rejected};
 use super::host_changes::HostChanges;
 use super::last_backup::{back_up, back_up_alone};
-use super::local::{ANSWER_WITHIN, Local, SLICE};
+use super::local::{ANSWER_WITHIN, LocalContext, SLICE};
 use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::{host, without};
-use super::report::{self, Sums, is_reachable};
+use super::report::{self, ReportCache, is_reachable};
 use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
@@ -63,8 +63,8 @@ use crate::autopilot::Autopilot;
 /// | 503 | `unavailable` | The directory cannot answer or commit now. A change may still take effect. |
 #[derive(Clone)]
 pub struct Directory {
-    local: Arc<Local>,
-    sums: Arc<Sums>,
+    local: Arc<LocalContext>,
+    sums: Arc<ReportCache>,
     /// The tasks end with the last handle, or with the host.
     _tasks: Arc<JoinSet<()>>,
 }
@@ -89,7 +89,7 @@ impl Directory {
         autopilot: Autopilot,
         environment: Box<dyn Environment>,
     ) -> Self {
-        let local = Arc::new(Local::new(host, options, environment));
+        let local = Arc::new(LocalContext::new(host, options, environment));
 
         let weak = Arc::downgrade(&local);
         local.layer.hide_replicas(move |group, bootstrap| {
@@ -689,7 +689,7 @@ impl Directory {
 
     /// Returns this host's replica once it has caught up. Retries for long enough to cover an
     /// election.
-    async fn refreshed(&self) -> Result<Current, Problem> {
+    async fn refreshed(&self) -> Result<CurrentReplica, Problem> {
         let mut retries = Retries::within(self.local.quorum_within());
         loop {
             let current = self.local.current()?;

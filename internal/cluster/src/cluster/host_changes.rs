@@ -4,9 +4,9 @@
 use raft_base::erased::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::current::Current;
+use super::current::CurrentReplica;
 use super::errors::{invalid, rejected};
-use super::local::{ANSWER_WITHIN, Local};
+use super::local::{ANSWER_WITHIN, LocalContext};
 use super::messages::{Answer, Question};
 use super::report::scan;
 use super::state::HostChange;
@@ -55,7 +55,11 @@ impl HostChanges {
     }
 
     /// Fails if any part would be rejected. `current` must have been refreshed.
-    pub(super) async fn check(&self, local: &Local, current: &Current) -> Result<(), Problem> {
+    pub(super) async fn check(
+        &self,
+        local: &LocalContext,
+        current: &CurrentReplica,
+    ) -> Result<(), Problem> {
         if self.remove.len() > REMOVALS_MAX {
             return Err(invalid(&format!(
                 "too many hosts: remove at most {REMOVALS_MAX} at a time"
@@ -82,7 +86,7 @@ impl HostChanges {
     /// Fails if a host that is declared lost still answers. The link state cannot tell: a link
     /// stays up for a moment after its host has died, and a new directory has no link to some
     /// hosts.
-    async fn check_silence(&self, local: &Local) -> Result<(), Problem> {
+    async fn check_silence(&self, local: &LocalContext) -> Result<(), Problem> {
         let ask = |id| local.ask(id, Question::Observation, ANSWER_WITHIN);
         let answers = join_all(self.remove.iter().copied().map(ask)).await;
 
@@ -99,7 +103,7 @@ impl HostChanges {
 
 /// Fails if this many hosts cannot hold a quorum of some placed group. No further group of that
 /// size could be created then.
-async fn check_quorums(current: &Current, hosts: usize) -> Result<(), Problem> {
+async fn check_quorums(current: &CurrentReplica, hosts: usize) -> Result<(), Problem> {
     let mut too_large = None;
     scan(&current.copy, None, |id, entry| {
         let voters = entry

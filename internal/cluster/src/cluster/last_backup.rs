@@ -14,7 +14,7 @@ use raft_core::internal::cluster::{LOSS_HOOK_WITHIN, StateLoss};
 use tokio::time::sleep;
 
 use super::errors::rejected;
-use super::local::{ANSWER_WITHIN, Local};
+use super::local::{ANSWER_WITHIN, LocalContext};
 use super::messages::{Answer, Question};
 use super::placement::without;
 use crate::api::Problem;
@@ -24,7 +24,7 @@ use crate::api::directory::{GroupRecord, RecordState};
 /// assumed to share.
 ///
 /// Fails with the status 409 if a voter has tried and failed, and with 503 if none could try.
-pub(super) async fn back_up(local: &Local, group: &GroupRecord) -> Result<(), Problem> {
+pub(super) async fn back_up(local: &LocalContext, group: &GroupRecord) -> Result<(), Problem> {
     if local.layer.loss_hook().is_none() || group.state != RecordState::Live {
         return Ok(());
     }
@@ -44,7 +44,7 @@ pub(super) async fn back_up(local: &Local, group: &GroupRecord) -> Result<(), Pr
 }
 
 /// As [`back_up`], without a record of the group. Only this host tries.
-pub(super) async fn back_up_alone(local: &Local, id: u64) -> Result<(), Problem> {
+pub(super) async fn back_up_alone(local: &LocalContext, id: u64) -> Result<(), Problem> {
     if local.layer.loss_hook().is_none() {
         return Ok(());
     }
@@ -65,7 +65,7 @@ fn check_saved(id: u64, answer: Answer) -> Result<(), Problem> {
     }
 }
 
-async fn ask(local: &Local, host: u64, id: u64) -> Answer {
+async fn ask(local: &LocalContext, host: u64, id: u64) -> Answer {
     if host == local.id {
         return back_up_here(local, id).await;
     }
@@ -85,7 +85,7 @@ async fn ask(local: &Local, host: u64, id: u64) -> Answer {
 }
 
 /// Answers [`Question::BackUp`].
-pub(super) async fn back_up_here(local: &Local, id: u64) -> Answer {
+pub(super) async fn back_up_here(local: &LocalContext, id: u64) -> Answer {
     let group = GroupId::new(id);
     let Some(hook) = local.layer.loss_hook() else {
         return Answer::Failed(format!("host {} has no backup schedule", local.id));

@@ -16,7 +16,7 @@ use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
 use tokio::time::Instant;
 
 use super::contacts::{Contacts, Exclusion};
-use super::current::Current;
+use super::current::CurrentReplica;
 use super::errors::no_directory;
 use super::inbox::Inboxes;
 use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
@@ -27,13 +27,13 @@ use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 use crate::directory_id::are_related;
 
-pub(super) struct Local {
+pub(super) struct LocalContext {
     pub(super) id: u64,
     pub(super) host: Host,
     pub(super) layer: HostLayer,
     pub(super) options: DirectoryOptions,
     pub(super) environment: Box<dyn Environment>,
-    pub(super) view: Mutex<Arc<View>>,
+    pub(super) view: Mutex<Arc<LocalView>>,
     pub(super) contacts: Mutex<Contacts>,
     pub(super) permits: Mutex<Permits>,
     /// Why each blocked move is blocked, by the id of a group that this host leads.
@@ -57,7 +57,7 @@ pub(super) struct Local {
 
 /// The host's links and directory replicas, as of the last survey by the `watch` task.
 #[derive(Default)]
-pub(super) struct View {
+pub(super) struct LocalView {
     pub(super) links: BTreeMap<u64, LinkState>,
     /// The replica of the directory with the greatest id, which supersedes all others.
     pub(super) directory: Option<ReplicaView>,
@@ -70,7 +70,7 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// copy's lock is held.
 pub(super) const SLICE: usize = 256;
 
-impl Local {
+impl LocalContext {
     pub(super) fn new(
         host: Host,
         options: DirectoryOptions,
@@ -99,7 +99,7 @@ impl Local {
         }
     }
 
-    pub(super) fn view(&self) -> Arc<View> {
+    pub(super) fn view(&self) -> Arc<LocalView> {
         Arc::clone(&self.view.lock())
     }
 
@@ -112,7 +112,7 @@ impl Local {
         self.options.copies.get(self.view().directory_id()?)
     }
 
-    pub(super) fn current(&self) -> Result<Current, Problem> {
+    pub(super) fn current(&self) -> Result<CurrentReplica, Problem> {
         if let Some(exclusion) = self.outranked() {
             return Err(no_directory(&exclusion.reason));
         }
@@ -122,7 +122,7 @@ impl Local {
             .directory_id()
             .ok_or_else(|| no_directory(&self.absence()))?;
         match (self.layer.node(id), self.options.copies.get(id)) {
-            (Some(node), Some(copy)) => Ok(Current {
+            (Some(node), Some(copy)) => Ok(CurrentReplica {
                 node,
                 copy,
                 within: self.quorum_within(),
@@ -135,7 +135,7 @@ impl Local {
     }
 
     /// Returns the replica once it has everything that the directory has committed.
-    pub(super) async fn refreshed(&self) -> Result<Current, Problem> {
+    pub(super) async fn refreshed(&self) -> Result<CurrentReplica, Problem> {
         let current = self.current()?;
         current.refresh().await?;
         Ok(current)
@@ -297,7 +297,7 @@ impl Local {
         }
     }
 
-    fn ties(&self, view: &View) -> Ties {
+    fn ties(&self, view: &LocalView) -> Ties {
         let disk = self.contacts.lock().disk.unwrap_or_default();
         let mut ties = Ties {
             knows_rejoin: true,
@@ -365,7 +365,7 @@ impl Local {
     }
 }
 
-impl View {
+impl LocalView {
     pub(super) fn directory_id(&self) -> Option<GroupId> {
         Some(self.directory.as_ref()?.info.id)
     }

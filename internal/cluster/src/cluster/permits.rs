@@ -19,18 +19,18 @@ const PERMITS_LAST: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Permits {
     /// The number of moves, by the host that leads them.
-    moves: BTreeMap<u64, Held<usize>>,
+    moves: BTreeMap<u64, Lease<usize>>,
     /// The bytes reserved for each group. A reservation outlasts its move, because the free disk
     /// space reflects a new replica only after its state is restored.
-    bytes: BTreeMap<u64, Held<u64>>,
+    bytes: BTreeMap<u64, Lease<u64>>,
 }
 
-struct Held<T> {
+struct Lease<T> {
     amount: T,
     renewed: Instant,
 }
 
-impl<T> Held<T> {
+impl<T> Lease<T> {
     fn new(amount: T) -> Self {
         Self {
             amount,
@@ -44,7 +44,7 @@ impl<T> Held<T> {
 }
 
 /// The capacity of a host for further replicas.
-pub(super) struct Room {
+pub(super) struct SpareCapacity {
     pub(super) host: u64,
     /// Why the host accepts no replicas at all.
     pub(super) closed: Option<String>,
@@ -54,7 +54,7 @@ pub(super) struct Room {
     pub(super) moves_max: usize,
 }
 
-impl Room {
+impl SpareCapacity {
     pub(super) fn of(host: &Host, status: &HostStatus) -> Self {
         let id = host.id().get();
         let replicas = host
@@ -92,7 +92,7 @@ impl Permits {
         leader: u64,
         running: &[Claim],
         wanted: &[Claim],
-        room: &Room,
+        room: &SpareCapacity,
     ) -> Grant {
         self.moves.retain(|id, it| *id != leader && it.lasts());
         let other_moves: usize = self.moves.values().map(|it| it.amount).sum();
@@ -100,7 +100,7 @@ impl Permits {
 
         self.bytes.retain(|_, it| it.lasts());
         self.bytes
-            .extend(running.iter().map(|it| (it.group, Held::new(it.bytes))));
+            .extend(running.iter().map(|it| (it.group, Lease::new(it.bytes))));
         for claim in wanted {
             self.bytes.remove(&claim.group);
         }
@@ -131,12 +131,12 @@ impl Permits {
             } else if has_turn && claim.bytes <= free {
                 own_moves += 1;
                 free -= claim.bytes;
-                self.bytes.insert(claim.group, Held::new(claim.bytes));
+                self.bytes.insert(claim.group, Lease::new(claim.bytes));
                 grant.granted.insert(claim.group);
             }
         }
 
-        self.moves.insert(leader, Held::new(own_moves));
+        self.moves.insert(leader, Lease::new(own_moves));
         grant
     }
 }
@@ -145,7 +145,7 @@ impl Permits {
 mod tests {
     use super::*;
 
-    const ROOM: Room = Room {
+    const ROOM: SpareCapacity = SpareCapacity {
         host: 9,
         closed: None,
         replicas: 100,

@@ -12,12 +12,12 @@ use raft_core::id::NodeId;
 use raft_core::internal::cluster::{Holding, ReplicaView};
 use tokio::time::timeout;
 
-use super::local::{Local, SLICE};
+use super::local::{LocalContext, SLICE};
 use super::messages::{Answer, LostVote};
 use crate::api::Problem;
 
 /// Whether the membership gives the vote of this running replica to a different incarnation.
-pub(super) fn is_superseded(local: &Local, view: &ReplicaView) -> bool {
+pub(super) fn is_superseded(local: &LocalContext, view: &ReplicaView) -> bool {
     let Some(node) = local.layer.node(view.info.id) else {
         return false;
     };
@@ -31,7 +31,7 @@ pub(super) fn is_superseded(local: &Local, view: &ReplicaView) -> bool {
 /// Handles the request of `host` for its lost votes. The host asks again for any that it does not
 /// get.
 pub(super) async fn readmit(
-    local: &Local,
+    local: &LocalContext,
     host: u64,
     votes: &[LostVote],
 ) -> Result<Answer, Problem> {

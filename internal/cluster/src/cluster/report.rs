@@ -13,12 +13,12 @@ use raft_core::id::GroupId;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
 
-use super::local::{Local, NO_QUORUM, SLICE};
+use super::local::{LocalContext, NO_QUORUM, SLICE};
 use super::messages::{Answer, Question, Waits};
 use super::placement::{is_silent, needs_zone, without};
 use super::reserved;
 use super::state::{GroupEntry, LocalCopy, Members, Phase};
-use super::step::Gap;
+use super::step::PlacementGap;
 use crate::api::Problem;
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostShare, HostState, MoveList,
@@ -31,16 +31,16 @@ const WAITS_WITHIN: Duration = Duration::from_secs(1);
 /// Caches the totals over all records. They are recomputed only when a record or a link has
 /// changed.
 #[derive(Default)]
-pub(super) struct Sums(Mutex<Summed>);
+pub(super) struct ReportCache(Mutex<CachedReport>);
 
 #[derive(Default)]
-struct Summed {
+struct CachedReport {
     copy: Weak<LocalCopy>,
     revision: u64,
     report: DirectoryReport,
 }
 
-pub(super) async fn report(local: &Local, sums: &Sums) -> DirectoryReport {
+pub(super) async fn report(local: &LocalContext, sums: &ReportCache) -> DirectoryReport {
     let mut report = match local.copy() {
         Some(copy) => sums.of(&copy, local.roster()).await,
         None => DirectoryReport::default(),
@@ -77,7 +77,7 @@ pub(super) async fn report(local: &Local, sums: &Sums) -> DirectoryReport {
 }
 
 /// The state of the directory, and the reason if it is not ready.
-pub(super) fn condition(local: &Local) -> (DirectoryState, Option<String>) {
+pub(super) fn condition(local: &LocalContext) -> (DirectoryState, Option<String>) {
     let view = local.view();
     match local.current() {
         Err(problem) if view.directory.is_none() => (DirectoryState::Absent, Some(problem.message)),
@@ -90,7 +90,7 @@ pub(super) fn condition(local: &Local) -> (DirectoryState, Option<String>) {
     }
 }
 
-impl Sums {
+impl ReportCache {
     async fn of(&self, copy: &Arc<LocalCopy>, hosts: Vec<HostRecord>) -> DirectoryReport {
         let mut last = self.0.lock().await;
         let revision = copy.revision();
@@ -102,7 +102,7 @@ impl Sums {
                 true
             })
             .await;
-            *last = Summed {
+            *last = CachedReport {
                 copy: source,
                 revision,
                 report,
@@ -165,7 +165,7 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
 
     let hosts = &report.hosts;
     let group = entry.record(id);
-    let gap = Gap::of(hosts, &group);
+    let gap = PlacementGap::of(hosts, &group);
 
     report.groups += 1;
     report.pinned += usize::from(group.replicas.is_none());
@@ -216,7 +216,7 @@ fn usable_voters(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
 }
 
 /// Whether the group has fewer working voters than its current or its target size.
-pub(super) fn lacks_voters(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> bool {
+pub(super) fn lacks_voters(hosts: &[HostRecord], group: &GroupRecord, gap: &PlacementGap) -> bool {
     usable_voters(hosts, group).len() < group.voters.len().max(gap.target.len())
 }
 
@@ -227,7 +227,11 @@ pub fn is_reachable(hosts: &[HostRecord], group: &GroupRecord) -> bool {
 
 /// The group's pending moves, or `None` if it has none. Includes why they are blocked only where no
 /// leader could report that.
-fn planned_move(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> Option<MoveReport> {
+fn planned_move(
+    hosts: &[HostRecord],
+    group: &GroupRecord,
+    gap: &PlacementGap,
+) -> Option<MoveReport> {
     if !gap.has_steps() && gap.stranded.is_empty() {
         return None;
     }
@@ -246,7 +250,7 @@ fn planned_move(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> Option<
 }
 
 pub(super) async fn moves(
-    local: &Local,
+    local: &LocalContext,
     after: Option<u64>,
     limit: usize,
 ) -> Result<MoveList, Problem> {
@@ -257,8 +261,11 @@ pub(super) async fn moves(
     scan(&copy, after, |id, entry| {
         if entry.phase == Phase::Live {
             let group = entry.record(id);
-            list.moves
-                .extend(planned_move(&hosts, &group, &Gap::of(&hosts, &group)));
+            list.moves.extend(planned_move(
+                &hosts,
+                &group,
+                &PlacementGap::of(&hosts, &group),
+            ));
         }
         list.next = (list.moves.len() == limit).then_some(id);
         list.next.is_none()
@@ -279,7 +286,7 @@ pub(super) async fn moves(
     Ok(list)
 }
 
-async fn all_waits(local: &Local, groups: &[u64]) -> Vec<Waits> {
+async fn all_waits(local: &LocalContext, groups: &[u64]) -> Vec<Waits> {
     let mut others = local.roster();
     others.retain(|it| it.id != local.id && !it.is_silent && it.state != HostState::Retired);
     let ask = |host: HostRecord| local.ask(host.id, Question::Waits(groups.to_vec()), WAITS_WITHIN);
@@ -293,7 +300,7 @@ async fn all_waits(local: &Local, groups: &[u64]) -> Vec<Waits> {
 }
 
 /// Answers [`Question::Waits`].
-pub(super) fn own_waits(local: &Local, groups: &[u64]) -> Waits {
+pub(super) fn own_waits(local: &LocalContext, groups: &[u64]) -> Waits {
     let waits = local.waits.lock();
     let mut by_reason = BTreeMap::new();
     for (group, reason) in waits.iter() {

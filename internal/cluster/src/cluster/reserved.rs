@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::errors::rejected;
-use super::local::{Local, SLICE};
-use super::state::{Stage, State};
+use super::local::{LocalContext, SLICE};
+use super::state::{DirectoryData, ReservationStage};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, NewPlacedGroup};
 use crate::api::restore::{RestoreReport, Subject};
 
 /// Fails with the status 503 while the name is reserved.
-pub(super) fn check_name(local: &Local, name: &str) -> Result<(), Problem> {
+pub(super) fn check_name(local: &LocalContext, name: &str) -> Result<(), Problem> {
     if any_copy(local, |state| state.is_name_reserved(name)) {
         return Err(being_restored(&Subject::Name(name.to_owned())));
     }
@@ -23,7 +23,7 @@ pub(super) fn check_name(local: &Local, name: &str) -> Result<(), Problem> {
 }
 
 /// Fails with the status 503 while the group is reserved.
-pub(super) fn check_group(local: &Local, id: u64) -> Result<(), Problem> {
+pub(super) fn check_group(local: &LocalContext, id: u64) -> Result<(), Problem> {
     if any_copy(local, |state| state.is_group_reserved(id)) {
         return Err(being_restored(&Subject::Id(id)));
     }
@@ -32,7 +32,7 @@ pub(super) fn check_group(local: &Local, id: u64) -> Result<(), Problem> {
 
 /// Whether a restore has created the group and not finished loading it. No client has ever used
 /// such a group.
-pub(super) fn awaits_first_state(local: &Local, id: u64) -> Option<bool> {
+pub(super) fn awaits_first_state(local: &LocalContext, id: u64) -> Option<bool> {
     let copy = local.copy()?;
     let state = copy.read();
     let subject = Subject::of(id, &state.groups.get(&id)?.label);
@@ -45,7 +45,7 @@ pub(super) fn awaits_first_state(local: &Local, id: u64) -> Option<bool> {
 /// Checks that a reserved group is created only by its restore, and that a restore creates only
 /// groups that it has reserved.
 pub(super) fn check_creation(
-    state: &State,
+    state: &DirectoryData,
     new: &NewPlacedGroup,
     restore: Option<u64>,
 ) -> Result<(), Problem> {
@@ -65,7 +65,7 @@ pub(super) fn check_creation(
 }
 
 /// The restores that have not ended, the oldest first.
-pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
+pub(super) fn reports(local: &LocalContext) -> Vec<RestoreReport> {
     let Some(copy) = local.copy() else {
         return Vec::new();
     };
@@ -75,7 +75,7 @@ pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
     for reservation in table.reservations.values() {
         let count = counts.entry(reservation.restore).or_default();
         count.left += 1;
-        count.reserved += usize::from(reservation.stage != Stage::Released);
+        count.reserved += usize::from(reservation.stage != ReservationStage::Released);
     }
 
     table
@@ -95,7 +95,7 @@ pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
 }
 
 /// The next page of reserved groups. A name that has no group yet is listed with its next free id.
-pub(super) fn page(local: &Local, after: Option<&Subject>) -> Vec<(Subject, GroupRecord)> {
+pub(super) fn page(local: &LocalContext, after: Option<&Subject>) -> Vec<(Subject, GroupRecord)> {
     let Some(copy) = local.copy() else {
         return Vec::new();
     };
@@ -106,13 +106,13 @@ pub(super) fn page(local: &Local, after: Option<&Subject>) -> Vec<(Subject, Grou
         .restores
         .reservations
         .range::<Subject, _>((from, Bound::Unbounded))
-        .filter(|(_, reservation)| reservation.stage != Stage::Released)
+        .filter(|(_, reservation)| reservation.stage != ReservationStage::Released)
         .take(SLICE)
         .map(|(subject, _)| (subject.clone(), record_of(&state, subject)))
         .collect()
 }
 
-fn record_of(state: &State, subject: &Subject) -> GroupRecord {
+fn record_of(state: &DirectoryData, subject: &Subject) -> GroupRecord {
     if let Some(record) = state
         .holder(subject)
         .and_then(|it| state.record(it.lineage.id))
@@ -135,7 +135,7 @@ fn record_of(state: &State, subject: &Subject) -> GroupRecord {
 
 /// Whether `is_reserved` holds for the current copy. During a census the copies of former
 /// directories count too, because their reservations may not be inherited yet.
-fn any_copy(local: &Local, is_reserved: impl Fn(&State) -> bool) -> bool {
+fn any_copy(local: &LocalContext, is_reserved: impl Fn(&DirectoryData) -> bool) -> bool {
     if let Some(copy) = local.copy() {
         let state = copy.read();
         if state.is_complete {

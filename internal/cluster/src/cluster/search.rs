@@ -1,9 +1,9 @@
 //! Finds the groups that lack working voters, in the local copy of the directory.
 
-use super::local::Local;
+use super::local::LocalContext;
 use super::report::{is_reachable, lacks_voters, scan};
 use super::state::Phase;
-use super::step::Gap;
+use super::step::PlacementGap;
 use crate::api::directory::GroupRecord;
 
 /// Selects the groups that `DirectoryReport` counts in the field of the same name.
@@ -27,7 +27,7 @@ impl Shortfall {
 }
 
 pub(super) async fn select(
-    local: &Local,
+    local: &LocalContext,
     after: Option<u64>,
     limit: usize,
     label: &str,
@@ -46,7 +46,7 @@ pub(super) async fn select(
                 Shortfall::Unreachable => !is_reachable(&hosts, &group),
                 Shortfall::UnderReplicated => {
                     is_reachable(&hosts, &group)
-                        && lacks_voters(&hosts, &group, &Gap::of(&hosts, &group))
+                        && lacks_voters(&hosts, &group, &PlacementGap::of(&hosts, &group))
                 }
             };
             if group.label.contains(label) && has_shortfall() {

@@ -10,7 +10,7 @@ use raft_base::erased::boxed;
 use raft_core::host::GroupState;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::local::Local;
+use super::local::LocalContext;
 use super::messages::Hello;
 use crate::directory_id::is_rebuilt;
 
@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Returns when the directory has formed, when it cannot do so by itself, or after [`WAIT_MAX`]. The caller's next step reports
 /// a directory that is still not ready.
-pub(super) async fn await_formation(local: &Local) {
+pub(super) async fn await_formation(local: &LocalContext) {
     let began = Instant::now();
     let mut all_present_at = began;
 
@@ -39,7 +39,7 @@ pub(super) async fn await_formation(local: &Local) {
 
 /// Returns when this host's copy has caught up once, or when the host has run long enough that it
 /// should have. Until then, the copy may list groups that were destroyed while the host was down.
-pub(super) async fn await_first_refresh(local: &Local) {
+pub(super) async fn await_first_refresh(local: &LocalContext) {
     if local.is_past_start.load(Ordering::Relaxed) {
         return;
     }
@@ -56,7 +56,7 @@ pub(super) async fn await_first_refresh(local: &Local) {
 }
 
 /// Whether the directory has yet to be created, to admit this host, or to finish its census.
-fn is_forming(local: &Local) -> bool {
+fn is_forming(local: &LocalContext) -> bool {
     if let Some(replica) = &local.view().directory {
         let is_complete = local.current().is_ok_and(|it| it.check_complete().is_ok());
         return !is_complete && replica.state != GroupState::Stopped && local.outranked().is_none();
@@ -73,7 +73,7 @@ fn is_forming(local: &Local) -> bool {
 
 /// Whether a host that the directory needs in order to form did not answer the last round of
 /// greetings.
-fn lacks_host(local: &Local) -> bool {
+fn lacks_host(local: &LocalContext) -> bool {
     let own = local.hello();
     let contacts = local.contacts.lock();
     let Some(unanswered) = &contacts.unanswered else {
@@ -87,7 +87,7 @@ fn lacks_host(local: &Local) -> bool {
 }
 
 /// Whether the directory was rebuilt or recovered. A missing host is then probably lost, and the caller needs the remedy at once.
-fn follows_loss(local: &Local) -> bool {
+fn follows_loss(local: &LocalContext) -> bool {
     local
         .view()
         .directory

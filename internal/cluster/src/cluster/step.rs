@@ -11,7 +11,7 @@ use crate::api::directory::{GroupRecord, HostRecord, HostState};
 
 /// The difference between a group's members and its target.
 #[derive(Clone, Debug)]
-pub(super) struct Gap {
+pub(super) struct PlacementGap {
     pub(super) target: Vec<u64>,
     /// The hosts that become voters.
     pub(super) incoming: Vec<u64>,
@@ -26,14 +26,14 @@ pub(super) struct Gap {
 
 /// One membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct MoveStep {
     pub(super) add: Option<u64>,
     pub(super) remove: Option<u64>,
     /// Whether it restores fault tolerance, and so comes before the moves for balance.
     pub(super) is_repair: bool,
 }
 
-impl Gap {
+impl PlacementGap {
     pub(super) fn of(hosts: &[HostRecord], group: &GroupRecord) -> Self {
         let target = target(hosts, group);
         let mut surplus = without(&group.learners, &target);
@@ -80,10 +80,10 @@ impl Gap {
         hosts: &[HostRecord],
         voters: &[u64],
         unreliable: &[u64],
-    ) -> Result<Step, String> {
+    ) -> Result<MoveStep, String> {
         // An aborted move leaves a learner.
         if let Some(learner) = self.surplus.first() {
-            return Ok(Step {
+            return Ok(MoveStep {
                 add: None,
                 remove: Some(*learner),
                 is_repair: true,
@@ -109,13 +109,14 @@ impl Gap {
         }
 
         let steps = adds.iter().flat_map(|add| {
-            removes.iter().map(|remove| Step {
+            removes.iter().map(|remove| MoveStep {
                 add: *add,
                 remove: *remove,
                 is_repair: remove.is_none_or(is_faulty),
             })
         });
-        let stays_in_cluster = |step: &Step| step.remove.is_some_and(|id| !is_removed(hosts, id));
+        let stays_in_cluster =
+            |step: &MoveStep| step.remove.is_some_and(|id| !is_removed(hosts, id));
         let best = steps.min_by_key(|it| {
             (
                 !it.is_repair,
@@ -150,7 +151,7 @@ impl Gap {
         voters: &[u64],
         goal: &[u64],
         unreliable: &[u64],
-    ) -> Option<Step> {
+    ) -> Option<MoveStep> {
         // A host that merely restarts is unreliable but not silent. It must not lose its replica to
         // one that is still loading.
         let is_dead = |id: &u64| is_silent(hosts, *id) && unreliable.contains(id);
@@ -172,7 +173,7 @@ impl Gap {
 }
 
 /// The largest number of voters in one zone after a step.
-fn crowding(hosts: &[HostRecord], voters: &[u64], step: &Step) -> usize {
+fn crowding(hosts: &[HostRecord], voters: &[u64], step: &MoveStep) -> usize {
     let mut after = without(voters, step.remove.as_slice());
     after.extend(step.add);
     let zones = after.iter().filter_map(|id| host(hosts, *id));
@@ -187,7 +188,7 @@ mod tests {
     use super::*;
 
     /// The next step of a group on the hosts 1 to 3, of which 1 and 2 leave.
-    fn step_with(unreliable: &[u64]) -> Result<Step, String> {
+    fn step_with(unreliable: &[u64]) -> Result<MoveStep, String> {
         let zones = (1..).zip(["a", "b", "c", "b", "a"]);
         let mut hosts = Vec::from_iter(zones.map(|(id, zone)| HostRecord {
             address: format!("host-{id}"),
@@ -200,13 +201,13 @@ mod tests {
             voters: vec![1, 2, 3],
             ..GroupRecord::default()
         };
-        Gap::of(&hosts, &group).next_step(&hosts, &group.voters, unreliable)
+        PlacementGap::of(&hosts, &group).next_step(&hosts, &group.voters, unreliable)
     }
 
     #[test]
     fn a_faulty_voter_is_replaced_first_and_within_its_zone() {
         for (faulty, successor) in [(1, 5), (2, 4)] {
-            let repair = Step {
+            let repair = MoveStep {
                 add: Some(successor),
                 remove: Some(faulty),
                 is_repair: true,
@@ -231,7 +232,7 @@ mod tests {
                 ..GroupRecord::default()
             };
 
-            let gap = Gap::of(&hosts, &group);
+            let gap = PlacementGap::of(&hosts, &group);
             let step = gap.urgent_step(&hosts, &group.voters, goal, unreliable)?;
             step.remove.zip(step.add)
         };
@@ -261,7 +262,7 @@ mod tests {
             voters: vec![1, 2, 3],
             ..GroupRecord::default()
         };
-        let step = Gap::of(&hosts, &group).next_step(&hosts, &group.voters, &[1]);
+        let step = PlacementGap::of(&hosts, &group).next_step(&hosts, &group.voters, &[1]);
         assert!(step.unwrap_err().contains("remove 1 --move-pinned"));
     }
 }

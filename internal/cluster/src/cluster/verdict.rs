@@ -12,7 +12,7 @@ use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 use raft_core::store::{StoreError, publish};
 
-use super::local::{Local, SLICE};
+use super::local::{LocalContext, SLICE};
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
 use super::state::Phase;
@@ -21,7 +21,7 @@ use crate::api::{HostVerdict, Problem};
 use crate::directory_id;
 
 /// Adds the facts that only the directory's layer knows.
-pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVerdict) {
+pub(super) fn complete(local: &LocalContext, status: &HostStatus, verdict: &mut HostVerdict) {
     let (_, problem) = condition(local);
     let view = local.view();
     let lacks_vote = view.directory.iter().any(|it| is_superseded(local, it));
@@ -43,7 +43,7 @@ pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVer
 }
 
 /// Whether the host again has every replica that it may have lost at the time `lost_at`, in seconds since 1970.
-pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool, Problem> {
+pub(super) async fn is_loss_repaired(local: &LocalContext, lost_at: u64) -> Result<bool, Problem> {
     let current = local.refreshed().await?;
     current.check_complete()?;
 
@@ -75,7 +75,7 @@ pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool
 /// Records that the host is about to report all its groups to a directory. That report omits any
 /// groups that its store has lost. So from then on, even after a restart, the records cannot prove
 /// that the loss is repaired.
-pub(super) async fn note_report(local: &Local) {
+pub(super) async fn note_report(local: &LocalContext) {
     local.has_told_groups.store(true, Ordering::Relaxed);
 
     let Some(marker) = local.loss_marker.clone() else {
@@ -95,7 +95,7 @@ fn create_marker(marker: &Path) -> Result<(), StoreError> {
 }
 
 /// Whether [`note_report`] was called since the loss. Also true if the marker file cannot be read.
-async fn has_reported_since_loss(local: &Local) -> bool {
+async fn has_reported_since_loss(local: &LocalContext) -> bool {
     if local.has_told_groups.load(Ordering::Relaxed) {
         return true;
     }

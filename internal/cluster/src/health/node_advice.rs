@@ -51,9 +51,9 @@ pub(super) fn troubles_within(report: &NodeReport) -> Vec<String> {
             "the state machine of node {id} is {lag} ms behind what is committed"
         ));
     }
-    if let Some(damage) = &report.rebuilding {
+    if let Some(corruption) = &report.rebuilding {
         troubles.push(format!(
-            "node {id} is repairing its data from the other nodes: {damage}"
+            "node {id} is repairing its data from the other nodes: {corruption}"
         ));
     }
 

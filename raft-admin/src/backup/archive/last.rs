@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::{Archive, Source};
+use super::{Archive, StateToSave};
 use crate::backup::name::REPLACED;
 
 /// The minimum number of replaced states to keep. Undoing or repeating a restore replaces a state
@@ -22,7 +22,11 @@ impl Archive {
     }
 
     /// Returns the location of a verified backup of `source`. Writes it unless there is one.
-    pub(crate) async fn back_up_now(&mut self, now: u64, source: Source) -> io::Result<String> {
+    pub(crate) async fn back_up_now(
+        &mut self,
+        now: u64,
+        source: StateToSave,
+    ) -> io::Result<String> {
         let files = self.list().await.unwrap_or_default();
         let index = source.header.backup.snapshot.id().index.get();
         let mut names = self.usable(&files, now);

@@ -52,7 +52,7 @@ pub(crate) struct Archive {
 }
 
 /// A state to be backed up.
-pub(crate) struct Source {
+pub(crate) struct StateToSave {
     pub(crate) header: Header,
     /// `None` on a lone node.
     pub(crate) hosted: Option<Hosted>,
@@ -61,7 +61,7 @@ pub(crate) struct Source {
     pub(crate) reserve: u64,
 }
 
-impl Source {
+impl StateToSave {
     /// Takes a snapshot of the node's state, and opens it.
     pub(crate) async fn of(
         node: &Node,
@@ -143,7 +143,7 @@ impl Archive {
     pub(crate) async fn back_up(
         &mut self,
         now: u64,
-        source: impl Future<Output = io::Result<Source>>,
+        source: impl Future<Output = io::Result<StateToSave>>,
     ) -> io::Result<Option<String>> {
         let every = self.every;
         let restored_at = self.restored_at;
@@ -183,7 +183,12 @@ impl Archive {
         written.map(Some)
     }
 
-    async fn write(&mut self, now: u64, source: Source, files: &[String]) -> io::Result<String> {
+    async fn write(
+        &mut self,
+        now: u64,
+        source: StateToSave,
+        files: &[String],
+    ) -> io::Result<String> {
         let mut header = source.header;
         let name = Name {
             time: now,

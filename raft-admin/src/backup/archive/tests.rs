@@ -141,7 +141,7 @@ impl Writer {
         header.backup.cluster = Some(self.archive.author.cluster);
         header.backup.snapshot.header.last.id.index = LogIndex::new(index);
         header.backup.snapshot.header.membership = self.membership.clone().into();
-        let source = Source {
+        let source = StateToSave {
             hosted: None,
             header,
             state: match fault {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Archive, Source};
+use super::{Archive, StateToSave};
 use crate::backup::file::Header;
 use crate::backup::name::Name;
 
@@ -13,7 +13,7 @@ impl Archive {
         &mut self,
         now: u64,
         committed: u64,
-        source: impl Future<Output = io::Result<Source>>,
+        source: impl Future<Output = io::Result<StateToSave>>,
     ) -> io::Result<Option<String>> {
         // List the files even if nothing has changed, because a lifecycle rule may have deleted the
         // only backup.

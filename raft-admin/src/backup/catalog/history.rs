@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::store::Location;
+use super::store::FileLocation;
 use crate::backup::manifest::SavedGroup;
 use crate::cluster::Subject;
 use crate::erased::sort_by_key;
@@ -27,7 +27,7 @@ pub(crate) struct History {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backup {
-    pub(crate) location: Location,
+    pub(crate) location: FileLocation,
     /// The time of its state by its host's clock, in seconds since 1970.
     pub(crate) time: u64,
     pub(crate) epoch: u64,

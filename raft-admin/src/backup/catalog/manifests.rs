@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 
 use super::history::History;
-use super::store::Store;
+use super::store::BackupLocation;
 use crate::backup::document;
 use crate::backup::file::Header;
 use crate::backup::manifest::{Layout, Manifest, PREFIX, SavedGroup, directory_of, is_manifest};
@@ -50,7 +50,7 @@ impl Manifests {
         }
     }
 
-    pub(super) async fn read(store: &Store, preferred: Option<&str>) -> io::Result<Self> {
+    pub(super) async fn read(store: &BackupLocation, preferred: Option<&str>) -> io::Result<Self> {
         for _ in 1..LISTINGS_MAX {
             match Self::read_once(store, preferred).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => {} // Its successor is in the next listing.
@@ -60,7 +60,7 @@ impl Manifests {
         Self::read_once(store, preferred).await
     }
 
-    async fn read_once(store: &Store, preferred: Option<&str>) -> io::Result<Self> {
+    async fn read_once(store: &BackupLocation, preferred: Option<&str>) -> io::Result<Self> {
         let names = match &store.manifest {
             Some(name) => vec![name.clone()],
             None => store.root.list(PREFIX).await?,

@@ -23,11 +23,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 pub(crate) use self::history::{Backup, Choice, Histories, History, choose};
 pub(crate) use self::manifests::Manifests;
-use self::parts::Part;
+use self::parts::IncompleteSource;
 pub(crate) use self::scan::Depth;
 use self::scan::{Scan, bootstrap_of};
-pub(crate) use self::source::{Question, Running, Source, Wish};
-use self::store::Store;
+pub(crate) use self::source::{ChosenCluster, ClusterChoice, RestoreWish, RunningGroup};
+use self::store::BackupLocation;
 pub(crate) use self::store::{SOURCE_HELP, has_scheduled_backups, is_source};
 use super::file::Header;
 use super::manifest::SavedGroup;
@@ -42,9 +42,9 @@ const READS_MAX: usize = 64;
 pub(crate) const NO_BACKUP: &str = "the folder has no backup of it: use a different backup, or complete this one with `backup` while the group runs";
 
 pub(crate) struct Catalog {
-    store: Store,
+    store: BackupLocation,
     pub(crate) manifests: Manifests,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<IncompleteSource>,
     /// The groups that have a folder of scheduled backups.
     folders: BTreeSet<u64>,
     /// The files of lone nodes, by group.
@@ -56,7 +56,7 @@ pub(crate) struct Catalog {
 impl Catalog {
     /// Reads the manifests. If several clusters share the source, only the backups of `cluster` count.
     pub(crate) async fn open(source: &Path, cluster: Option<&str>) -> io::Result<Self> {
-        let store = Store::open(source)?;
+        let store = BackupLocation::open(source)?;
         let manifests = Manifests::read(&store, cluster).await?;
         let folders = store.root.folders("g").await?;
 
@@ -70,7 +70,7 @@ impl Catalog {
                 .filter_map(|it| it.strip_prefix('g')?.parse().ok())
                 .collect(),
             at_root: BTreeMap::new(),
-            parts: Part::find_all(&store, &manifests).await?,
+            parts: IncompleteSource::find_all(&store, &manifests).await?,
             manifests,
             store,
         };
@@ -93,7 +93,7 @@ impl Catalog {
     /// As [`Self::open`], but ignores everything that hosts have written into the source.
     pub(crate) async fn of_lone_nodes(source: &Path, cluster: Option<&str>) -> io::Result<Self> {
         let empty = Self {
-            store: Store::open(source)?,
+            store: BackupLocation::open(source)?,
             manifests: Manifests::none(cluster),
             parts: Vec::new(),
             folders: BTreeSet::new(),

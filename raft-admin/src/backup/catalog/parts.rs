@@ -8,20 +8,23 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::manifests::Manifests;
-use super::store::Store;
+use super::store::BackupLocation;
 use crate::backup::document;
 use crate::backup::marks::{Mark, MarkName};
 
 /// A backup location that may be incomplete, because some of the cluster's hosts have written no
 /// marker file there.
-pub(crate) struct Part {
+pub(crate) struct IncompleteSource {
     /// As [`History::cluster`](super::History::cluster).
     pub(crate) cluster: Option<u64>,
     absent_hosts: Vec<u64>,
 }
 
-impl Part {
-    pub(super) async fn find_all(store: &Store, manifests: &Manifests) -> io::Result<Vec<Self>> {
+impl IncompleteSource {
+    pub(super) async fn find_all(
+        store: &BackupLocation,
+        manifests: &Manifests,
+    ) -> io::Result<Vec<Self>> {
         let mut by_cluster = BTreeMap::<u64, Vec<MarkName>>::new();
         for name in MarkName::list(&*store.root).await? {
             if manifests

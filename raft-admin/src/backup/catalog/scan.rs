@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 
 use super::history::{Backup, History};
 use super::manifests::Manifests;
-use super::store::{Location, Store};
+use super::store::{BackupLocation, FileLocation};
 use crate::backup::file::Header;
 use crate::backup::manifest::{SavedGroup, file_of};
 use crate::backup::name::{Name, parse_rfc3339, prefix_of};
@@ -22,7 +22,7 @@ pub(crate) enum Depth {
 }
 
 pub(super) struct Scan<'a> {
-    store: &'a Store,
+    store: &'a BackupLocation,
     manifests: &'a Manifests,
     id: u64,
     histories: Vec<History>,
@@ -31,7 +31,7 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(store: &'a Store, manifests: &'a Manifests, id: u64) -> Self {
+    pub(super) fn new(store: &'a BackupLocation, manifests: &'a Manifests, id: u64) -> Self {
         Self {
             store,
             manifests,
@@ -55,7 +55,7 @@ impl<'a> Scan<'a> {
                 .as_deref()
                 .and_then(parse_rfc3339);
             let backup = Backup {
-                location: Location {
+                location: FileLocation {
                     folder: None,
                     file: file_of(self.id),
                 },
@@ -209,7 +209,7 @@ impl<'a> Scan<'a> {
 fn by_name(folder: Option<u64>, file: &str) -> Option<Backup> {
     let name = Name::of_any_group(file)?;
     Some(Backup {
-        location: Location {
+        location: FileLocation {
             folder,
             file: file.to_owned(),
         },

@@ -17,17 +17,17 @@ use crate::erased::IntoTree as _;
 use crate::printable;
 
 /// The inputs for choosing among the clusters.
-pub(crate) struct Question<'a> {
+pub(crate) struct ClusterChoice<'a> {
     /// The groups of the cluster that is to be restored, by id. Destroyed ones count too.
-    pub(crate) running: &'a BTreeMap<u64, Running>,
+    pub(crate) running: &'a BTreeMap<u64, RunningGroup>,
     /// The value of `--from`.
     pub(crate) from: Option<&'a str>,
-    pub(crate) wish: &'a dyn Fn(&Subject, &[History]) -> Wish,
+    pub(crate) wish: &'a dyn Fn(&Subject, &[History]) -> RestoreWish,
 }
 
 /// A group of the cluster that is to be restored.
 #[derive(Default)]
-pub(crate) struct Running {
+pub(crate) struct RunningGroup {
     pub(crate) bootstrap_id: String,
     /// `None` if no replica reports it.
     pub(crate) term: Option<u64>,
@@ -38,14 +38,14 @@ pub(crate) struct Running {
 
 /// The arguments of [`choose`] for one name.
 #[derive(Clone, Copy)]
-pub(crate) struct Wish {
+pub(crate) struct RestoreWish {
     pub(crate) at: Option<u64>,
     pub(crate) is_asked_for: bool,
 }
 
 /// The cluster whose backups are restored.
 #[derive(Debug, Default)]
-pub(crate) struct Source {
+pub(crate) struct ChosenCluster {
     /// A line for the plan that names the cluster. `None` if only the running cluster has backups,
     /// or if `raftctl backup` wrote the folder.
     pub(crate) note: Option<String>,
@@ -73,10 +73,10 @@ enum Identity {
     Group(u64, Option<String>),
 }
 
-impl Question<'_> {
+impl ClusterChoice<'_> {
     /// Removes the histories of all clusters but the chosen one. The error is a message that lists
     /// the choices.
-    pub(crate) fn narrow(&self, histories: &mut Histories) -> Result<Source, String> {
+    pub(crate) fn narrow(&self, histories: &mut Histories) -> Result<ChosenCluster, String> {
         let clusters = self.split(histories);
         let chosen = match self.from {
             Some(id) => clusters.iter().find(|it| it.has_id(id)).ok_or_else(|| {
@@ -85,7 +85,7 @@ impl Question<'_> {
                 self.ask(&problem, &Vec::from_iter(&clusters))
             })?,
             None => match self.candidates(&clusters).as_slice() {
-                [] => return Ok(Source::default()),
+                [] => return Ok(ChosenCluster::default()),
                 [only] => *only,
                 several => {
                     let problem = "several clusters with this name have written backups here";
@@ -106,7 +106,7 @@ impl Question<'_> {
         let is_notable = clusters.len() > 1 || (!chosen.is_own && chosen.all().any(is_scheduled));
 
         histories.clone_from(&chosen.histories);
-        Ok(Source {
+        Ok(ChosenCluster {
             note: is_notable.then(|| format!("the backups are those of {}", chosen.title())),
             left_out,
             listed_as: chosen.all().map(|it| it.cluster).collect(),
@@ -155,7 +155,7 @@ impl Question<'_> {
             .collect()
     }
 
-    fn running(&self, history: &History) -> Option<&Running> {
+    fn running(&self, history: &History) -> Option<&RunningGroup> {
         self.running
             .get(&history.group.id)
             .filter(|it| history.group.bootstrap_id.as_ref() == Some(&it.bootstrap_id))
@@ -298,7 +298,7 @@ impl Question<'_> {
     }
 }
 
-impl Source {
+impl ChosenCluster {
     /// Whether a group in a manifest of this [cluster](History::cluster) belongs to the source.
     pub(crate) fn includes(&self, cluster: Option<u64>) -> bool {
         self.listed_as.is_empty() || self.listed_as.contains(&cluster)
@@ -408,17 +408,17 @@ mod tests {
         /// The bootstrap ids of the histories that are left, or the refusal.
         fn narrows(&self, all: &[History]) -> String {
             let running = BTreeMap::from_iter((0..10).map(|id| {
-                let group = Running {
+                let group = RunningGroup {
                     bootstrap_id: format!("{OWN}.{id}"),
                     term: Some(5),
                     restored_first: self.restored_first,
                 };
                 (id, group)
             }));
-            let question = Question {
+            let question = ClusterChoice {
                 running: &running,
                 from: self.from,
-                wish: &|_, _| Wish {
+                wish: &|_, _| RestoreWish {
                     at: self.at,
                     is_asked_for: false,
                 },
@@ -429,8 +429,8 @@ mod tests {
                 let of_name = histories.entry(history.group.subject()).or_default();
                 of_name.push(history.clone());
             }
-            if let Err(refusal) = question.narrow(&mut histories) {
-                return refusal;
+            if let Err(rejection) = question.narrow(&mut histories) {
+                return rejection;
             }
 
             let left = histories.into_values().flatten();
@@ -535,7 +535,7 @@ mod tests {
 
     #[test]
     fn the_backups_of_a_recovered_copy_do_not_pass_for_those_of_the_original() {
-        let is_refused = |cluster, epoch, time| {
+        let is_rejected = |cluster, epoch, time| {
             let mut history = saved(cluster, 7, 10);
             history.backups.push(Backup {
                 epoch,
@@ -546,11 +546,11 @@ mod tests {
         };
 
         assert!(
-            is_refused(OWN, 6, 20),
+            is_rejected(OWN, 6, 20),
             "the group has not reached that term"
         );
-        assert!(is_refused(2, 6, 9), "the original went on");
-        assert!(!is_refused(OWN, 5, 20));
-        assert!(!is_refused(2, 6, 20));
+        assert!(is_rejected(2, 6, 9), "the original went on");
+        assert!(!is_rejected(OWN, 5, 20));
+        assert!(!is_rejected(2, 6, 20));
     }
 }

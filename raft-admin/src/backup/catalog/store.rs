@@ -19,16 +19,16 @@ pub(crate) const SOURCE_HELP: &str = "A folder, a manifest in it, s3://BUCKET/PR
 const BUCKET_SCHEME: &str = "s3://";
 
 /// A folder or a bucket with the backups of a cluster. Nothing is ever written to it.
-pub(super) struct Store {
+pub(super) struct BackupLocation {
     pub(super) root: Box<dyn Destination>,
     folders: Folders,
     /// The manifest that the command line names, if any. Then only its groups count.
     pub(super) manifest: Option<String>,
 }
 
-/// The location of a file in a [`Store`].
+/// The location of a file in a [`BackupLocation`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Location {
+pub(crate) struct FileLocation {
     /// The group in whose folder the file is. `None` if it is at the root.
     pub(super) folder: Option<u64>,
     pub(super) file: String,
@@ -40,7 +40,7 @@ struct HostConfig {
     backup: BackupConfig,
 }
 
-impl Store {
+impl BackupLocation {
     pub(super) fn open(source: &Path) -> io::Result<Self> {
         let mut config = BackupConfig::default();
         let name = source.file_name().unwrap_or_default().to_string_lossy();
@@ -76,7 +76,7 @@ impl Store {
         (self.folders)(&format!("g{group}"))
     }
 
-    pub(super) async fn pieces(&self, location: &Location) -> io::Result<Pieces> {
+    pub(super) async fn pieces(&self, location: &FileLocation) -> io::Result<Pieces> {
         match location.folder {
             Some(group) => self.folder(group).read(&location.file).await,
             None => self.root.read(&location.file).await,
@@ -86,7 +86,7 @@ impl Store {
     /// Reads a file until it ends or `is_enough`.
     pub(super) async fn read(
         &self,
-        location: &Location,
+        location: &FileLocation,
         is_enough: fn(&Verifier) -> bool,
     ) -> io::Result<Verifier> {
         let mut pieces = self.pieces(location).await?;
@@ -100,7 +100,7 @@ impl Store {
     }
 }
 
-impl Location {
+impl FileLocation {
     /// Whether a schedule has written the file, and not `raftctl backup`.
     pub(super) fn is_scheduled(&self) -> bool {
         Name::of_any_group(&self.file).is_some()
@@ -112,7 +112,7 @@ impl Location {
     }
 }
 
-impl fmt::Display for Location {
+impl fmt::Display for FileLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.folder {
             Some(group) => write!(f, "g{group}/{}", self.file),

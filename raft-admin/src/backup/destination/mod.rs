@@ -13,14 +13,14 @@ pub(super) use self::directory::Directory;
 #[cfg(test)]
 pub(super) use self::interface::Pending;
 pub(super) use self::interface::{Destination, INCOMPLETE};
-use super::config::{BackupConfig, Place};
+use super::config::{BackupConfig, ValidDestination};
 
 /// The destination that `config` names. This does not access it yet.
 pub(crate) fn open(config: &BackupConfig) -> io::Result<Box<dyn Destination>> {
     Ok(match config.place().map_err(io::Error::other)? {
-        Place::Directory(path) => Box::new(Directory(path)),
+        ValidDestination::Directory(path) => Box::new(Directory(path)),
         #[cfg(feature = "s3")]
-        Place::Bucket(access) => Box::new(bucket::Bucket::open(access)?),
+        ValidDestination::Bucket(access) => Box::new(bucket::Bucket::open(access)?),
     })
 }
 
@@ -30,9 +30,11 @@ pub(crate) type Folders = Box<dyn Fn(&str) -> Box<dyn Destination> + Send + Sync
 /// As [`open`], for a destination that is divided into folders.
 pub(crate) fn open_folders(config: &BackupConfig) -> io::Result<Folders> {
     Ok(match config.place().map_err(io::Error::other)? {
-        Place::Directory(path) => Box::new(move |name| Box::new(Directory(path.join(name)))),
+        ValidDestination::Directory(path) => {
+            Box::new(move |name| Box::new(Directory(path.join(name))))
+        }
         #[cfg(feature = "s3")]
-        Place::Bucket(access) => {
+        ValidDestination::Bucket(access) => {
             let bucket = bucket::Bucket::open(access)?;
             Box::new(move |name| Box::new(bucket.folder(name)))
         }

@@ -20,7 +20,7 @@ use raft_core::{FormerIncarnations, Identity};
 use crate::cli::failure::{Failure, OrFail};
 
 /// The stores of a replica, open for writing.
-pub(super) struct Replica {
+pub(super) struct OpenReplica {
     pub(super) stores: Stores,
     host: Box<dyn HostStore>,
     group: GroupId,
@@ -107,7 +107,7 @@ pub(super) fn rebuild_if_corrupt(store: &StoreConfig) -> Result<(), Failure> {
     rebuilt.map(drop).map_err(|error| Failure::of(&error))
 }
 
-impl Replica {
+impl OpenReplica {
     /// Opens a replica, and gives it `record` if a rebuild has lost that.
     pub(super) fn open(
         store: &StoreConfig,

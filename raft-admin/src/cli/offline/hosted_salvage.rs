@@ -14,7 +14,7 @@ use raft_core::internal::stores::{LOST_RECORD, recovered_record, unless_corrupt}
 use raft_core::recover::{JoinedLog, Remains};
 use raft_core::store::ReadOnlyStores;
 
-use super::hosted::{self, Replica};
+use super::hosted::{self, OpenReplica};
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
 use crate::group_ref::{Candidate, GroupRef};
@@ -51,9 +51,9 @@ impl<'a> Survivor<'a> {
                 survivor.record.is_none() || stores.is_none_or(salvage::lacks_data);
         }
 
-        if let Some(damage) = host.damage().filter(|_| !survivor.has_lost_data) {
+        if let Some(corruption) = host.damage().filter(|_| !survivor.has_lost_data) {
             return Err(Failure::new(format!(
-                "{damage}; nothing was changed. Recover a different member, or first repair this host: {}",
+                "{corruption}; nothing was changed. Recover a different member, or first repair this host: {}",
                 hosted::REPAIR
             )));
         }
@@ -152,8 +152,8 @@ impl<'a> Survivor<'a> {
         })
     }
 
-    pub(super) fn open(&self) -> Result<Replica, Failure> {
-        Replica::open(self.store, self.group, self.record()?)
+    pub(super) fn open(&self) -> Result<OpenReplica, Failure> {
+        OpenReplica::open(self.store, self.group, self.record()?)
     }
 
     /// Empties a replica that cannot take the `joined` log, and joins again. No intact part of that log is deleted.
@@ -180,7 +180,7 @@ impl<'a> Survivor<'a> {
         joined.copy_to(&mut copy).or_fail(cannot)?;
         drop((copy, joined));
         let mut host = self.store.open_host().or_fail(cannot)?;
-        Replica::erase(host.as_mut(), identity).or_fail(cannot)?;
+        OpenReplica::erase(host.as_mut(), identity).or_fail(cannot)?;
         drop(host);
         self.join(others)
     }

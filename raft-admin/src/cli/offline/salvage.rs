@@ -86,7 +86,7 @@ pub(crate) fn join(
 }
 
 /// One group in the directory of a host.
-pub(super) struct Hosted {
+pub(super) struct HostedRemains {
     /// As [`read_with_set_aside`].
     pub(super) remains: Vec<Remains>,
     /// The replica's newest intact record in the catalogs of those stores.
@@ -94,7 +94,7 @@ pub(super) struct Hosted {
 }
 
 /// As [`read_with_set_aside`], for one group of a host.
-pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<Hosted, Failure> {
+pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<HostedRemains, Failure> {
     let (own, mut record) = read_group(store, group)?;
     let set_aside = own.set_aside().or_fail(|| cannot_read(&store.directory))?;
     let mut remains = Vec::new();
@@ -115,7 +115,7 @@ pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<Hosted,
         }
     }
     remains.insert(0, own);
-    Ok(Hosted { remains, record })
+    Ok(HostedRemains { remains, record })
 }
 
 fn read_group(store: &StoreConfig, group: GroupId) -> Result<(Remains, Option<Bytes>), Failure> {

@@ -124,7 +124,7 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     Ok(())
 }
 
-pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn bootstrap(session: &Session<'_>) -> Result<(), Failure> {
     session.command::<()>("/found", &()).await?;
     session.tell(&(), &results::BOOTSTRAPPED)
 }

@@ -148,7 +148,7 @@ impl OnlineCommand {
             Self::Status { watch, client } => show_status(client, *watch).await,
             Self::Change(command) => command.run().await,
             Self::Drain { id, client } => drain(client, *id).await,
-            Self::Bootstrap { client } => actions::found(&client.open_one_group().await?).await,
+            Self::Bootstrap { client } => actions::bootstrap(&client.open_one_group().await?).await,
             Self::Transfer { to, client } => {
                 actions::transfer(&client.open_one_group().await?, *to).await
             }

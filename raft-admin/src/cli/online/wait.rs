@@ -40,7 +40,7 @@ pub(crate) struct Wait {
 #[derive(Clone, Debug, Args)]
 struct Goal {
     /// The state to wait for. The default is `healthy`, or `available` with --node.
-    state: Option<State>,
+    state: Option<WantedHealth>,
     /// Also wait until this node is a member that is ready and has caught up.
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
@@ -50,7 +50,7 @@ struct Goal {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum State {
+enum WantedHealth {
     /// No problem is known.
     Healthy,
     /// A leader answers, and the group can commit.
@@ -139,7 +139,7 @@ impl Wait {
     }
 }
 
-impl State {
+impl WantedHealth {
     fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -158,11 +158,11 @@ impl State {
 impl Goal {
     /// The state to wait for. With `--node` the default is only `available`, because that is a step
     /// of a rollout, and the fault that the rollout fixes must not halt it.
-    fn state(&self) -> State {
+    fn state(&self) -> WantedHealth {
         match (self.state, self.node) {
             (Some(state), _) => state,
-            (None, Some(_)) => State::Available,
-            (None, None) => State::Healthy,
+            (None, Some(_)) => WantedHealth::Available,
+            (None, None) => WantedHealth::Healthy,
         }
     }
 
@@ -304,9 +304,9 @@ mod tests {
 
         let degraded = ClusterReport::new(views_without_third(&[leader([0, 9_000]), follower(2)]));
         for (goal, condition) in [
-            (goal(State::Healthy, 1), "the group is not healthy."),
+            (goal(WantedHealth::Healthy, 1), "the group is not healthy."),
             (
-                goal(State::Available, 1),
+                goal(WantedHealth::Available, 1),
                 "--tolerance 1 is not met: the group has a tolerance of 0.",
             ),
         ] {
@@ -317,7 +317,8 @@ mod tests {
         let mut without_groups = HostsReport::new(Vec::new(), None);
         without_groups.health.state = HealthState::Healthy;
         without_groups.health.tolerance = None;
-        let missing = |tolerance| goal(State::Healthy, tolerance).missing_on_hosts(&without_groups);
+        let missing =
+            |tolerance| goal(WantedHealth::Healthy, tolerance).missing_on_hosts(&without_groups);
         assert_eq!(missing(0), None);
 
         let missing = missing(1).unwrap();
@@ -333,17 +334,30 @@ mod tests {
             tolerance,
         };
         let degraded = ClusterReport::new(views_without_third(&[leader([0, 9_000]), follower(2)]));
-        assert_eq!(goal(State::Available, Some(2), 0).missing(&degraded), None);
+        assert_eq!(
+            goal(WantedHealth::Available, Some(2), 0).missing(&degraded),
+            None
+        );
         for (goal, reason) in [
-            (goal(State::Healthy, None, 0), "was not heard"),
-            (goal(State::Available, None, 1), "cannot lose another"),
-            (goal(State::Available, Some(3), 0), "node 3 was not heard"),
-            (goal(State::Available, Some(4), 0), "not a member"),
+            (goal(WantedHealth::Healthy, None, 0), "was not heard"),
+            (
+                goal(WantedHealth::Available, None, 1),
+                "cannot lose another",
+            ),
+            (
+                goal(WantedHealth::Available, Some(3), 0),
+                "node 3 was not heard",
+            ),
+            (goal(WantedHealth::Available, Some(4), 0), "not a member"),
         ] {
             let missing = goal.missing(&degraded).unwrap();
             assert!(missing.contains(reason), "{goal:?}: {missing}");
         }
         let hearsay = ClusterReport::new(views_without_third(&[follower(1), follower(2)]));
-        assert!(goal(State::Available, None, 0).missing(&hearsay).is_some());
+        assert!(
+            goal(WantedHealth::Available, None, 0)
+                .missing(&hearsay)
+                .is_some()
+        );
     }
 }

@@ -10,7 +10,7 @@ use raft_core::node::{Histogram, Latencies, Status, StopReason};
 use crate::api::{NodeReport, ProgressReport};
 use crate::health::{ClusterReport, Fault, Verdict, days_of_old_certificate};
 use crate::server::endpoint::Endpoint;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::BackupMeter;
 use crate::server::survey::recent_survey;
 
@@ -35,7 +35,7 @@ pub(super) enum Value {
 }
 
 /// The current metrics of a node.
-pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
+pub(super) async fn measure(api: &ReplicaApi) -> Result<Vec<Metric>, StopReason> {
     let status = api.node.status().await?;
     let report = api.report_of(&status);
 

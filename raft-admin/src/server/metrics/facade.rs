@@ -14,8 +14,8 @@ use tokio::time::sleep;
 
 use super::catalog::{Labels, Metric, Value, measure};
 use super::host;
-use crate::server::host_state::HostShared;
-use crate::server::replica::Api;
+use crate::server::host_state::HostAdminState;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 
 /// A metric with the labels of one sample.
@@ -33,7 +33,7 @@ struct Published {
 /// The source of the metrics.
 pub(crate) enum Measured {
     Lone(Weak<Admin>, GroupId),
-    Host(Weak<HostShared>),
+    Host(Weak<HostAdminState>),
 }
 
 /// Publishes until the API is dropped, or the lone node or the host has stopped.
@@ -54,7 +54,7 @@ pub(crate) async fn publish(node: NodeId, source: Measured, every: Duration) {
 impl Measured {
     async fn measure(&self) -> Option<Vec<Metric>> {
         match self {
-            Self::Lone(admin, group) => measure(&Api::of_group(&admin.upgrade()?, *group)?)
+            Self::Lone(admin, group) => measure(&ReplicaApi::of_group(&admin.upgrade()?, *group)?)
                 .await
                 .ok(),
             Self::Host(api) => host::measure(&*api.upgrade()?).await.ok(),

@@ -11,9 +11,9 @@ use super::catalog::{
 use super::cluster;
 use crate::api::{HostVerdict, name, state_name};
 use crate::health::Fault;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 
-pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason> {
+pub(super) async fn measure(api: &HostAdminState) -> Result<Vec<Metric>, StopReason> {
     let status = api.host.status().await?;
     let stored_bytes = api
         .usage

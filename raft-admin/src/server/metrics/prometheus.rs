@@ -11,9 +11,9 @@ use super::catalog::{Metric, Value, measure};
 use super::host;
 use crate::api::Problem;
 use crate::server::host_state::HostApi;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 
-pub(crate) async fn metrics(api: Api) -> Result<impl IntoResponse, Problem> {
+pub(crate) async fn metrics(api: ReplicaApi) -> Result<impl IntoResponse, Problem> {
     let identity = api.node.identity();
     let labels = format!("node=\"{}\",group=\"{}\"", identity.node, identity.group);
     let text = text(&measure(&api).await?, &labels);

@@ -21,19 +21,19 @@ use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::parameters::{RESTORE, value};
-use crate::actions::{Told, results};
+use crate::actions::{WithMessage, results};
 use crate::api::{Changed, NodeReport, Problem, SettingsReport, SnapshotTaken};
-use crate::backup::archive::Source;
+use crate::backup::archive::StateToSave;
 use crate::backup::download::content_disposition;
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
 use crate::erased::{boxed, join_all, spawn_blocking};
 use crate::server::kept_states;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 
-pub(super) async fn snapshot(api: Api) -> Result<Json<Told<SnapshotTaken>>, Problem> {
+pub(super) async fn snapshot(api: ReplicaApi) -> Result<Json<WithMessage<SnapshotTaken>>, Problem> {
     let node = &api.node;
     let meta = node.snapshot().await?;
     let result = SnapshotTaken {
@@ -41,11 +41,11 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Told<SnapshotTaken>>, Prob
         bytes: meta.size,
     };
     let message = results::snapshot_taken(result.last);
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
 /// Sends a backup that has every write acknowledged before the request.
-pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn backup(api: ReplicaApi) -> Result<impl IntoResponse, Problem> {
     if let Some(directory) = &api.directory {
         directory.restores().check(api.node.identity().group)?;
     }
@@ -56,7 +56,7 @@ pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
         barrier => barrier?,
     };
 
-    let source = Source::of(&api.node, api.replicas.host(), api.cluster_name.clone()).await?;
+    let source = StateToSave::of(&api.node, api.replicas.host(), api.cluster_name.clone()).await?;
     let file = BackupStream::new(&source.header, source.hosted.as_ref(), source.state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
     let headers = [
@@ -75,10 +75,10 @@ pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
 }
 
 pub(super) async fn restore(
-    api: Api,
+    api: ReplicaApi,
     uri: Uri,
     body: Body,
-) -> Result<Json<Told<Changed>>, Problem> {
+) -> Result<Json<WithMessage<Changed>>, Problem> {
     let restore = value(&uri, RESTORE, "the number of a restore")?;
     let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
     tokio::spawn(boxed(receive_parts(body, sender)));
@@ -112,12 +112,12 @@ pub(super) async fn restore(
         term: entry.term.get(),
     };
     let message = results::restored(&result);
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
 /// Takes the first line of a backup, and fails if its restore would be rejected. That saves the
 /// upload.
-pub(super) async fn check_restore(api: Api, line: Bytes) -> Result<Json<Value>, Problem> {
+pub(super) async fn check_restore(api: ReplicaApi, line: Bytes) -> Result<Json<Value>, Problem> {
     let backup = Header::read(&mut line.as_ref())
         .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?
         .backup;
@@ -152,7 +152,7 @@ async fn receive_parts(body: Body, parts: mpsc::Sender<io::Result<Bytes>>) {
 
 /// Checks the disks of the leader's peers; the leader checks its own. A peer whose free space is not known
 /// does not prevent a restore, which may be needed most while members are down.
-async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(), Problem> {
+async fn check_space_of_peers(api: &ReplicaApi, backup: &BackupDescription) -> Result<(), Problem> {
     let peers = api.node.status().await?.raft.peers;
     let checks = peers
         .iter()
@@ -165,7 +165,7 @@ async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(
 }
 
 /// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not report them.
-async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
+async fn disk(api: &ReplicaApi, member: NodeId) -> Option<(u64, u64)> {
     let node = Location::from(api.url(member.get())?);
     let get = |path| (Method::GET, path);
     let (report, settings) = tokio::join!(
@@ -181,7 +181,7 @@ async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
 
 /// Rewords a restore error for an operator. The library's own text suggests its functions as
 /// overrides, and an operator needs the options of `raftctl`.
-fn for_operator(api: &Api, error: RestoreError, backup: &BackupDescription) -> Problem {
+fn for_operator(api: &ReplicaApi, error: RestoreError, backup: &BackupDescription) -> Problem {
     let text = match error {
         RestoreError::Foreign(foreign) => format!(
             "this is a {backup}, and the group is of a different cluster ({}): restore a backup of this \

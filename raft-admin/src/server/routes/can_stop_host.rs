@@ -11,19 +11,19 @@ use raft_core::id::GroupId;
 use super::forward::named_node;
 use super::groups::page_at;
 use super::host::survey_hosts;
-use crate::actions::Told;
+use crate::actions::WithMessage;
 use crate::actions::host_stop::{ASKED_MAX, Dependents, HostStopVerdict};
 use crate::api::{GroupReport, Problem};
 use crate::erased::join_all;
 use crate::health::{HostsReport, Listed, StopVerdict};
-use crate::server::host_state::{HostApi, HostShared};
+use crate::server::host_state::{HostAdminState, HostApi};
 use crate::server::survey::{ANSWER_WITHIN, survey};
 
 /// Judges the host that the query names, or else this one.
 pub(super) async fn can_stop(
     State(api): State<HostApi>,
     uri: Uri,
-) -> Result<Json<Told<HostStopVerdict>>, Problem> {
+) -> Result<Json<WithMessage<HostStopVerdict>>, Problem> {
     let id = named_node(&uri)?.unwrap_or(api.id).get();
     let cluster = survey_hosts(&api).await?;
     if cluster.hosts.iter().all(|host| host.id != id) {
@@ -50,12 +50,12 @@ pub(super) async fn can_stop(
 
     let result = HostStopVerdict::new(&cluster, id, at_risk);
     let message = result.to_string();
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
 /// The groups that `query` selects on the hosts that have answered.
 async fn list(
-    api: &HostShared,
+    api: &HostAdminState,
     cluster: &HostsReport,
     query: &str,
 ) -> Result<BTreeMap<u64, Listed>, Problem> {
@@ -69,7 +69,7 @@ async fn list(
 }
 
 async fn all_pages(
-    api: &HostShared,
+    api: &HostAdminState,
     host: u64,
     query: &str,
 ) -> Result<(u64, Vec<GroupReport>), Problem> {
@@ -86,7 +86,7 @@ async fn all_pages(
 }
 
 /// The group's own verdict on its member `id`. `None` if its leader does not give one.
-async fn ask_group(api: &HostShared, group: &Listed, id: u64) -> Option<StopVerdict> {
+async fn ask_group(api: &HostAdminState, group: &Listed, id: u64) -> Option<StopVerdict> {
     let leader = *group.hosts.first()?;
     let group = group.report.id;
     if leader == api.id.get() {

@@ -13,16 +13,16 @@ use super::forward::{Hops, route_of};
 use super::loss::check_removal;
 use super::parameters::{ACCEPT_LOSS, invalid, is_set};
 use super::placement::{HostedGroup, check_lasts};
-use crate::actions::{Told, results};
+use crate::actions::{WithMessage, results};
 use crate::api::{
     ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
     Transferred, with_values,
 };
 use crate::group_ref::GroupRef;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 
 pub(super) async fn members(
-    api: Api,
+    api: ReplicaApi,
     hops: Hops,
     uri: Uri,
     Json(mut request): Json<ChangeRequest>,
@@ -89,7 +89,7 @@ pub(super) async fn members(
     let result = Changed { index, term };
     let message = drain_message(&asked, &report, group)
         .unwrap_or_else(|| results::changed(&asked, api.lone().is_none(), &result));
-    Ok(Json(Told { result, message }).into_response())
+    Ok(Json(WithMessage { result, message }).into_response())
 }
 
 /// The success message if the change only drains a member. `before` has the member's former
@@ -125,9 +125,9 @@ fn check_abort(request: &ChangeRequest) -> Result<(), Problem> {
 }
 
 pub(super) async fn transfer(
-    api: Api,
+    api: ReplicaApi,
     Json(request): Json<TransferRequest>,
-) -> Result<Json<Told<Transferred>>, Problem> {
+) -> Result<Json<WithMessage<Transferred>>, Problem> {
     let node = &api.node;
     let to = request.to.map(NodeId::new);
     let to = to.map_or(TransferTarget::Best, TransferTarget::Node);
@@ -139,20 +139,20 @@ pub(super) async fn transfer(
     let leader = leader.get();
     let result = Transferred { leader };
     let message = results::transferred(&result);
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
 /// Bootstraps a group of one node. A larger group bootstraps itself.
-pub(super) async fn found(api: Api) -> Result<Json<()>, Problem> {
+pub(super) async fn bootstrap(api: ReplicaApi) -> Result<Json<()>, Problem> {
     let node = &api.node;
     node.found().await?;
     Ok(Json(()))
 }
 
 pub(super) async fn settings(
-    api: Api,
+    api: ReplicaApi,
     Json(values): Json<SettingValues>,
-) -> Result<Json<Told<SettingsChanged>>, Problem> {
+) -> Result<Json<WithMessage<SettingsChanged>>, Problem> {
     let node = &api.node;
     let config = with_values(&node.config(), values);
     let config =
@@ -163,5 +163,5 @@ pub(super) async fn settings(
         changed: changed.iter().map(ToString::to_string).collect(),
     };
     let message = results::settings_changed(std::slice::from_ref(&result));
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }

@@ -11,11 +11,11 @@ use raft_core::host::GroupError;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::groups::{Named, report};
+use super::groups::{GroupInPath, report};
 use super::loss::check_drop;
 use super::parameters::{ACCEPT_LOSS, COPY, check_query, invalid, is_set, value};
 use crate::api::{CopyList, CopyReport, GroupReport, Problem};
-use crate::server::host_state::{HostApi, HostShared};
+use crate::server::host_state::{HostAdminState, HostApi};
 
 const NUMBER: &str = "the number of a copy, as GET /copies lists it";
 /// The pause between checks for expired copies is the copies' lifetime, clamped to these bounds.
@@ -34,7 +34,7 @@ pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<Co
 
 pub(super) async fn bring_back(
     State(api): State<HostApi>,
-    Named(group): Named,
+    GroupInPath(group): GroupInPath,
     uri: Uri,
 ) -> Result<Json<GroupReport>, Problem> {
     api.host.bring_back(group, number(&uri)?).await?;
@@ -43,7 +43,7 @@ pub(super) async fn bring_back(
 
 pub(super) async fn drop_copy(
     State(api): State<HostApi>,
-    Named(group): Named,
+    GroupInPath(group): GroupInPath,
     uri: Uri,
 ) -> Result<Json<Value>, Problem> {
     let number = number(&uri)?;
@@ -59,7 +59,7 @@ pub(super) async fn drop_copy(
 }
 
 /// Runs until the API is dropped or the host has stopped.
-pub(crate) async fn expire_copies(api: Weak<HostShared>) {
+pub(crate) async fn expire_copies(api: Weak<HostAdminState>) {
     while let Some(age_max) = api.upgrade().map(|it| it.host.limits().set_aside_age_max) {
         sleep(age_max.clamp(EXPIRY_PAUSE_MIN, EXPIRY_PAUSE_MAX)).await;
         let Some(api) = api.upgrade() else { return };

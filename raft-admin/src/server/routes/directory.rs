@@ -8,7 +8,7 @@ use axum::{Json, Router};
 use raft_core::id::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::groups::Named;
+use super::groups::GroupInPath;
 use super::parameters::{check_query, parse, value};
 use super::untyped::{get, post};
 use crate::api::Problem;
@@ -21,7 +21,7 @@ use crate::server::host_state::HostApi;
 pub(super) type Reply<T> = Result<Json<T>, Problem>;
 
 /// Extracts this host's directory. Rejects the request if the program keeps none.
-pub(super) struct Own(pub(super) Directory);
+pub(super) struct LocalDirectory(pub(super) Directory);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -67,7 +67,7 @@ async fn report(State(api): State<HostApi>) -> Json<DirectoryReport> {
     })
 }
 
-async fn list(Own(directory): Own, uri: Uri) -> Reply<RecordList> {
+async fn list(LocalDirectory(directory): LocalDirectory, uri: Uri) -> Reply<RecordList> {
     check_query(&uri, &["after", "limit", "name"])?;
     let Some(name) = value::<String>(&uri, "name", "a name")? else {
         return Ok(Json(directory.groups(after(&uri)?, limit(&uri)?).await?));
@@ -84,7 +84,10 @@ async fn list(Own(directory): Own, uri: Uri) -> Reply<RecordList> {
     Ok(Json(page))
 }
 
-async fn group(Own(directory): Own, Named(id): Named) -> Reply<GroupRecord> {
+async fn group(
+    LocalDirectory(directory): LocalDirectory,
+    GroupInPath(id): GroupInPath,
+) -> Reply<GroupRecord> {
     directory
         .group(id)
         .await?
@@ -92,23 +95,29 @@ async fn group(Own(directory): Own, Named(id): Named) -> Reply<GroupRecord> {
         .ok_or_else(|| no_group(id))
 }
 
-async fn moves(Own(directory): Own, uri: Uri) -> Reply<MoveList> {
+async fn moves(LocalDirectory(directory): LocalDirectory, uri: Uri) -> Reply<MoveList> {
     check_query(&uri, &["after", "limit"])?;
     Ok(Json(directory.moves(after(&uri)?, limit(&uri)?).await?))
 }
 
-async fn create(Own(directory): Own, Json(new): Json<NewPlacedGroup>) -> Reply<GroupRecord> {
+async fn create(
+    LocalDirectory(directory): LocalDirectory,
+    Json(new): Json<NewPlacedGroup>,
+) -> Reply<GroupRecord> {
     Ok(Json(directory.create(new).await?))
 }
 
-async fn destroy(Own(directory): Own, Named(id): Named) -> Reply<Done> {
+async fn destroy(
+    LocalDirectory(directory): LocalDirectory,
+    GroupInPath(id): GroupInPath,
+) -> Reply<Done> {
     directory.destroy(id).await?;
     Ok(Json(Done {}))
 }
 
 async fn forget(
-    Own(directory): Own,
-    Named(id): Named,
+    LocalDirectory(directory): LocalDirectory,
+    GroupInPath(id): GroupInPath,
     Json(body): Json<Option<Forget>>,
 ) -> Reply<Done> {
     directory
@@ -117,18 +126,24 @@ async fn forget(
     Ok(Json(Done {}))
 }
 
-async fn set_replicas(Own(directory): Own, Json(new): Json<NewPlacement>) -> Reply<Done> {
+async fn set_replicas(
+    LocalDirectory(directory): LocalDirectory,
+    Json(new): Json<NewPlacement>,
+) -> Reply<Done> {
     let groups = Vec::from_iter(new.groups.into_iter().map(GroupId::new));
     directory.set_replicas(&groups, new.replicas).await?;
     Ok(Json(Done {}))
 }
 
-async fn add_host(Own(directory): Own, Json(new): Json<NewHost>) -> Reply<HostRecord> {
+async fn add_host(
+    LocalDirectory(directory): LocalDirectory,
+    Json(new): Json<NewHost>,
+) -> Reply<HostRecord> {
     Ok(Json(directory.add_host(new).await?))
 }
 
 async fn remove_host(
-    Own(directory): Own,
+    LocalDirectory(directory): LocalDirectory,
     path: RawPathParams,
     Json(removal): Json<Option<HostRemoval>>,
 ) -> Reply<HostRecord> {
@@ -144,18 +159,21 @@ async fn remove_host(
 }
 
 async fn change_hosts(
-    Own(directory): Own,
+    LocalDirectory(directory): LocalDirectory,
     Json(changes): Json<HostChanges>,
 ) -> Reply<Vec<HostRecord>> {
     Ok(Json(directory.change_hosts(changes).await?))
 }
 
-async fn rebuild(Own(directory): Own) -> Reply<Done> {
+async fn rebuild(LocalDirectory(directory): LocalDirectory) -> Reply<Done> {
     directory.rebuild().await?;
     Ok(Json(Done {}))
 }
 
-async fn answer(Own(directory): Own, Json(request): Json<Request>) -> Json<Answer> {
+async fn answer(
+    LocalDirectory(directory): LocalDirectory,
+    Json(request): Json<Request>,
+) -> Json<Answer> {
     Json(directory.answer(request).await)
 }
 
@@ -167,7 +185,7 @@ fn limit(uri: &Uri) -> Result<usize, Problem> {
     Ok(value(uri, "limit", "a number from 1 to 10000")?.unwrap_or(PAGE_DEFAULT))
 }
 
-impl FromRequestParts<HostApi> for Own {
+impl FromRequestParts<HostApi> for LocalDirectory {
     type Rejection = Problem;
 
     async fn from_request_parts(_: &mut Parts, api: &HostApi) -> Result<Self, Problem> {

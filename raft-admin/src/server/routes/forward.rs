@@ -23,7 +23,7 @@ use super::parameters::value;
 use crate::api::Problem;
 use crate::http::{HOPS, Retry};
 use crate::server::endpoint::Endpoint;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 
 /// The number of nodes that have forwarded a request, from its header.
 #[derive(Clone, Copy, Default)]
@@ -34,7 +34,7 @@ const HOPS_MAX: u8 = 2;
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
 /// Retries a request for as long as it fails without effect for lack of a ready leader.
-pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
+pub(super) async fn retry(api: ReplicaApi, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     let (head, body) = request.into_parts();
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
@@ -62,7 +62,7 @@ pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
 
 /// Delays a request until a leader confirms a read. This replaces [`retry`] for an upload, which
 /// can be sent only once.
-pub(super) async fn await_leader(api: Api, request: Request, next: Next) -> Response {
+pub(super) async fn await_leader(api: ReplicaApi, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     while !retry.left().is_zero()
         && let Err(ReadError::NotLeader { .. } | ReadError::TimedOut) =
@@ -73,7 +73,7 @@ pub(super) async fn await_leader(api: Api, request: Request, next: Next) -> Resp
 }
 
 /// Whether nothing was done, and the same request to this node may succeed soon.
-fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
+fn may_succeed_later(api: &ReplicaApi, problem: &Problem) -> bool {
     // Only the client can go to a leader whose URL is not known here.
     let reaches = |leader| leader == api.node.id().get() || api.url(leader).is_some();
     match problem.code.as_str() {
@@ -83,7 +83,7 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
 }
 
 /// Forwards the request if another node leads.
-pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Response {
+pub(super) async fn to_leader(api: ReplicaApi, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
     let hops = Hops::of(request.headers());
     let url = leader.and_then(|leader| hops.url(&api, leader, &route_of(request.uri())));
@@ -95,7 +95,7 @@ pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Respons
 }
 
 /// Forwards the request if its query names another node: `?node=3`.
-pub(super) async fn to_named(api: Api, request: Request, next: Next) -> Response {
+pub(super) async fn to_named(api: ReplicaApi, request: Request, next: Next) -> Response {
     let path = route_of(request.uri());
     to_node(&api, |node| url_at(&api, node, &path), request, next).await
 }
@@ -132,7 +132,7 @@ async fn to_node(
 }
 
 /// The URL of the group's route `path` at `node`, if it is known.
-fn url_at(api: &Api, node: NodeId, path: &str) -> Option<String> {
+fn url_at(api: &ReplicaApi, node: NodeId, path: &str) -> Option<String> {
     let url = api.url(node.get())?;
     Some(format!("{url}/{path}"))
 }
@@ -202,7 +202,7 @@ impl Hops {
 
     /// The URL of `path` at `node`. `None` if that is this node, if its URL is not known, or if the
     /// request was forwarded too often.
-    fn url(self, api: &Api, node: NodeId, path: &str) -> Option<String> {
+    fn url(self, api: &ReplicaApi, node: NodeId, path: &str) -> Option<String> {
         let may_pass = self.may_pass() && node != api.node.id();
         url_at(api, node, path).filter(|_| may_pass)
     }
@@ -210,7 +210,7 @@ impl Hops {
     /// Forwards a request whose body was already parsed. `None` if it cannot be forwarded.
     pub(super) async fn pass_on_json(
         self,
-        api: &Api,
+        api: &ReplicaApi,
         node: NodeId,
         path: &str,
         body: &impl Serialize,

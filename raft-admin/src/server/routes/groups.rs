@@ -19,21 +19,21 @@ use super::order::Order;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
 use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::cluster::{Directory, RecordState};
-use crate::server::host_state::{HostApi, HostShared};
+use crate::server::host_state::{HostAdminState, HostApi};
 use crate::server::replica::Addressed;
 use crate::server::survey::ANSWER_WITHIN;
 
 /// The group that the path names.
-pub(super) struct Named(pub(super) GroupId);
+pub(super) struct GroupInPath(pub(super) GroupId);
 
 /// Tells the routes of a group which replica the request is for.
 pub(super) async fn find_replica(
-    (State(api), named): (State<HostApi>, Result<Named, Problem>),
+    (State(api), named): (State<HostApi>, Result<GroupInPath, Problem>),
     mut request: Request,
     next: Next,
 ) -> Response {
     let replica: Addressed = match named {
-        Ok(Named(group)) => api.replica(group).await,
+        Ok(GroupInPath(group)) => api.replica(group).await,
         Err(problem) => Err(problem),
     };
     request.extensions_mut().insert(replica);
@@ -45,7 +45,11 @@ pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<Gr
 }
 
 /// The page of any host's replicas. `path` is that of the list, with its query.
-pub(super) async fn page_at(api: &HostShared, host: u64, path: &str) -> Result<GroupList, Problem> {
+pub(super) async fn page_at(
+    api: &HostAdminState,
+    host: u64,
+    path: &str,
+) -> Result<GroupList, Problem> {
     if host == api.id.get() {
         let uri = path.parse().map_err(|_| invalid("the query is too long"))?;
         return page(api, &uri).await;
@@ -57,7 +61,7 @@ pub(super) async fn page_at(api: &HostShared, host: u64, path: &str) -> Result<G
 }
 
 /// The page of this host's replicas that the query of `uri` selects.
-async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Problem> {
+async fn page(api: &HostAdminState, uri: &Uri) -> Result<GroupList, Problem> {
     const LIMIT_MAX: usize = 10_000;
 
     let mut query = query(uri)?;
@@ -113,7 +117,7 @@ pub(super) async fn create(
 
 pub(super) async fn restart(
     State(api): State<HostApi>,
-    Named(group): Named,
+    GroupInPath(group): GroupInPath,
 ) -> Result<Json<GroupReport>, Problem> {
     api.host.restart(group).await?;
     report(&api, group).await
@@ -121,7 +125,7 @@ pub(super) async fn restart(
 
 pub(super) async fn destroy(
     State(api): State<HostApi>,
-    Named(group): Named,
+    GroupInPath(group): GroupInPath,
     uri: Uri,
 ) -> Result<Json<Deleted>, Problem> {
     let accepts_loss = is_set(&uri, ACCEPT_LOSS)?;
@@ -159,7 +163,7 @@ pub(super) async fn destroy(
 /// Whether the destruction must go through the group's log. A named group must not come back after
 /// its destruction was acknowledged, so this host may not act alone.
 async fn must_commit_destruction(
-    api: &HostShared,
+    api: &HostAdminState,
     directory: &Directory,
     group: GroupId,
 ) -> Result<bool, Problem> {
@@ -185,7 +189,7 @@ async fn must_commit_destruction(
 
 pub(super) async fn discard(
     State(api): State<HostApi>,
-    Named(group): Named,
+    GroupInPath(group): GroupInPath,
     uri: Uri,
 ) -> Result<Json<Deleted>, Problem> {
     let erases = is_set(&uri, ERASE)?;
@@ -225,7 +229,7 @@ pub(super) async fn discard(
 
 /// The number of the host's newest copy of a group, if it is later than `after`.
 async fn newest_copy(
-    api: &HostShared,
+    api: &HostAdminState,
     group: GroupId,
     after: Option<u64>,
 ) -> Result<Option<u64>, Problem> {
@@ -242,7 +246,10 @@ async fn newest_copy(
     }
 }
 
-pub(super) async fn report(api: &HostShared, group: GroupId) -> Result<Json<GroupReport>, Problem> {
+pub(super) async fn report(
+    api: &HostAdminState,
+    group: GroupId,
+) -> Result<Json<GroupReport>, Problem> {
     let summary = api.host.group(group).await?;
     let summary = summary.ok_or(GroupError::Unknown(group))?;
     Ok(Json(GroupReport::of(&summary)))
@@ -284,7 +291,7 @@ pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
     Ok(query)
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Named {
+impl<S: Send + Sync> FromRequestParts<S> for GroupInPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {

@@ -11,12 +11,12 @@ use futures_util::future::join;
 use serde::Serialize;
 
 use super::probes::{Answer, unavailable};
-use crate::actions::{Told, results};
+use crate::actions::{WithMessage, results};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
 use crate::erased::join_all;
 use crate::health::{HostsReport, set_strange_hosts_apart};
 use crate::server::history::HistoryReport;
-use crate::server::host_state::{HostApi, HostShared};
+use crate::server::host_state::{HostAdminState, HostApi};
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 use crate::server::usage::UsageReport;
@@ -38,7 +38,7 @@ pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<HostsReport>,
 }
 
 /// Asks all known hosts at the same time.
-pub(super) async fn survey_hosts(api: &HostShared) -> Result<HostsReport, Problem> {
+pub(super) async fn survey_hosts(api: &HostAdminState) -> Result<HostsReport, Problem> {
     let own = api.report().await?;
     let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
     ids.extend(api.urls.hosts());
@@ -58,7 +58,7 @@ pub(super) async fn usage(State(api): State<HostApi>) -> Result<Json<UsageReport
     Ok(Json(api.usage.report(&api.host, &api).await?))
 }
 
-async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
+async fn view_of(api: &HostAdminState, own: &HostReport, id: u64) -> HostView {
     let url = api.url_of_host(id);
     let is_lone = api.urls.known().get(&id).is_some_and(|it| !it.is_host);
     let asked = match url.clone().map(Location::from) {
@@ -84,22 +84,26 @@ async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
     view
 }
 
-pub(super) async fn drain(State(api): State<HostApi>) -> Result<Json<Told<Drained>>, Problem> {
+pub(super) async fn drain(
+    State(api): State<HostApi>,
+) -> Result<Json<WithMessage<Drained>>, Problem> {
     let (node, leading) = (api.id.get(), api.host.drain().await?);
     let result = Drained { node, leading };
 
     let mut lines = vec![results::host_drained(node)];
     lines.extend(results::still_leading(result));
     let message = lines.join("\n");
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
-pub(super) async fn resume(State(api): State<HostApi>) -> Result<Json<Told<Drained>>, Problem> {
+pub(super) async fn resume(
+    State(api): State<HostApi>,
+) -> Result<Json<WithMessage<Drained>>, Problem> {
     api.host.resume().await?;
     let (node, leading) = (api.id.get(), api.host.status().await?.groups.leader);
     let result = Drained { node, leading };
     let message = results::host_resumed(node);
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
 pub(super) async fn rebalance(State(api): State<HostApi>) -> Result<Json<Rebalanced>, Problem> {
@@ -109,7 +113,7 @@ pub(super) async fn rebalance(State(api): State<HostApi>) -> Result<Json<Rebalan
 
 pub(super) async fn rebalance_all(
     State(api): State<HostApi>,
-) -> Result<Json<Told<AllRebalanced>>, Problem> {
+) -> Result<Json<WithMessage<AllRebalanced>>, Problem> {
     let views = survey_hosts(&api).await?.hosts;
     let (answering, silent): (Vec<_>, Vec<_>) =
         views.iter().partition(|host| host.report.is_some());
@@ -123,10 +127,10 @@ pub(super) async fn rebalance_all(
     let mut lines = vec![results::rebalanced(&result.hosts)];
     lines.extend(result.silent.iter().copied().map(results::host_skipped));
     let message = lines.join("\n");
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }
 
-async fn rebalance_at(api: &HostShared, node: u64) -> Result<Rebalanced, Problem> {
+async fn rebalance_at(api: &HostAdminState, node: u64) -> Result<Rebalanced, Problem> {
     if node == api.id.get() {
         let transfers = api.host.rebalance().await?;
         return Ok(Rebalanced { node, transfers });

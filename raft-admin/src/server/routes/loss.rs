@@ -14,8 +14,8 @@ use crate::api::{ChangeRequest, NodeReport, NodeView, Problem};
 use crate::erased::join_all;
 use crate::health::{ClusterReport, Verdict};
 use crate::http::Retry;
-use crate::server::host_state::HostShared;
-use crate::server::replica::Api;
+use crate::server::host_state::HostAdminState;
+use crate::server::replica::ReplicaApi;
 use crate::server::reservations::Reservation;
 use crate::server::survey::{ANSWER_WITHIN, own_view, survey};
 use crate::server::urls::Location;
@@ -27,7 +27,7 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 /// Fails unless the group can do without this host's replica, whether or not that runs. Keep
 /// `reservation` until the replica has stopped.
 pub(super) async fn check_discard(
-    api: &HostShared,
+    api: &HostAdminState,
     group: GroupId,
     reservation: &mut Reservation<'_>,
 ) -> Result<(), Problem> {
@@ -70,7 +70,10 @@ pub(super) async fn check_discard(
 }
 
 /// Whether a quorum of the cluster directory confirms that this host's replica is not of the recorded group.
-pub(super) async fn is_confirmed_rival(api: &HostShared, group: GroupId) -> Result<bool, Problem> {
+pub(super) async fn is_confirmed_rival(
+    api: &HostAdminState,
+    group: GroupId,
+) -> Result<bool, Problem> {
     let Some(directory) = &api.directory else {
         return Ok(false);
     };
@@ -93,7 +96,7 @@ fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
 
 /// Fails unless a quorum of the group is running and has committed at least as much as the copy
 /// has.
-pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(), Problem> {
+pub(super) async fn check_drop(api: &HostAdminState, copy: &ReplicaCopy) -> Result<(), Problem> {
     let cluster = survey_of_group(api, copy.group).await;
     let reason = match Verdict::of(&cluster.nodes) {
         None => "no leader of the group answers",
@@ -115,7 +118,7 @@ pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(
 /// cannot check that alone, because it does not know the state of the others' disks and migrations.
 /// Keep `reservation` until the change has begun.
 pub(super) async fn check_removal(
-    api: &Api,
+    api: &ReplicaApi,
     change: &ChangeRequest,
     reservation: &mut Reservation<'_>,
 ) -> Result<(), Problem> {
@@ -182,7 +185,7 @@ fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
 
 /// Surveys the group by asking every known node, because a stopped or outdated replica does not
 /// know the members.
-async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
+async fn survey_of_group(api: &HostAdminState, group: GroupId) -> ClusterReport {
     let mut others = api.urls.nodes();
     others.retain(|id| *id != api.id.get());
     let answers = join_all(others.iter().map(|id| view_of(api, group, *id))).await;
@@ -206,7 +209,7 @@ async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
     cluster
 }
 
-async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<NodeView> {
+async fn view_of(api: &HostAdminState, group: GroupId, id: u64) -> Option<NodeView> {
     let node = Location::from(api.urls.url_of_group(id, group.get())?);
     let asked = api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
     // A lone node answers for its own group, and a different program may have taken over the URL.
@@ -220,7 +223,7 @@ async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<NodeView> 
         .filter(|view| !api.is_rival(group, view.bootstrap_id.as_deref()))
 }
 
-fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {
+fn silent_view(api: &HostAdminState, group: GroupId, id: u64) -> NodeView {
     NodeView {
         id,
         url: api.urls.url_of_group(id, group.get()),

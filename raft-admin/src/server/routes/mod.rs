@@ -37,7 +37,7 @@ use self::untyped::{get, middleware, middleware_with, post};
 use super::endpoint::{Endpoint, admit_older_node, learn_server};
 use super::host_state::HostApi;
 use super::metrics::prometheus;
-use super::replica::{Addressed, Api};
+use super::replica::{Addressed, ReplicaApi};
 use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};
@@ -46,7 +46,7 @@ pub(super) use copies::expire_copies;
 pub use openapi::OPENAPI;
 pub(super) use to_replica::{ReplicaFinder, name_leader, open_envelope};
 
-pub(super) fn of_node(api: Api, access: &Access) -> Router {
+pub(super) fn of_node(api: ReplicaApi, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
     of_group(&endpoint, access, post(announce::answer))
         .layer(Extension::<Addressed>(Ok(api)))
@@ -152,7 +152,7 @@ fn of_group(endpoint: &Arc<Endpoint>, access: &Access, announced: MethodRouter) 
         .route("/settings", post(changes::settings))
         .route_layer(to_named());
     let operate = Router::new()
-        .route("/found", post(changes::found))
+        .route("/found", post(changes::bootstrap))
         .route("/preview-restore", post(restore_preview::preview))
         .route("/nodes", announced);
 

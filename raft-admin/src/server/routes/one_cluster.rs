@@ -8,12 +8,12 @@ use axum::response::{IntoResponse as _, Response};
 
 use crate::api::Problem;
 use crate::health::two_clusters;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::survey::{recent_survey, survey};
 
 /// Checks only lone nodes. A host caches no survey, so a frozen peer would delay the request for
 /// each of its groups.
-pub(super) async fn require(api: Api, request: Request, next: Next) -> Response {
+pub(super) async fn require(api: ReplicaApi, request: Request, next: Next) -> Response {
     // A cached survey spares most requests that delay. Reject only after a fresh one, because the
     // operator may just have stopped the other cluster.
     if api.lone().is_some()

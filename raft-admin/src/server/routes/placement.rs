@@ -8,7 +8,7 @@ use crate::actions::offers::GroupKind;
 use crate::api::{ChangeRequest, NodeReport, Problem};
 use crate::cluster::{GroupRecord, HostRecord, target};
 use crate::group_ref::{Candidate, GroupRef};
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 
 /// The group of a host, in the response to `GET /cluster`.
 #[derive(Serialize)]
@@ -23,7 +23,7 @@ pub(super) struct HostedGroup {
 
 impl HostedGroup {
     /// `None` on a lone node.
-    pub(super) async fn of(api: &Api) -> Option<Self> {
+    pub(super) async fn of(api: &ReplicaApi) -> Option<Self> {
         let id = api.node.identity().group;
         let summary = api.replicas.host()?.group(id).await.ok().flatten();
         let label = summary.map(|summary| summary.info.label.to_string());
@@ -57,7 +57,7 @@ impl HostedGroup {
 
 /// Fails if placement would undo a part of the change. `leader` is this node's report.
 pub(super) async fn check_lasts(
-    api: &Api,
+    api: &ReplicaApi,
     leader: &NodeReport,
     change: &ChangeRequest,
 ) -> Result<(), Problem> {

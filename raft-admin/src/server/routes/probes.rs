@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::api::{NodeReport, Problem};
 use crate::health::{Fault, has_vote, readiness};
-use crate::server::replica::{Addressed, Api};
+use crate::server::replica::{Addressed, ReplicaApi};
 
 pub(super) type Answer = (StatusCode, String);
 
@@ -50,7 +50,7 @@ fn without_reason(mut problem: Problem) -> Problem {
     problem
 }
 
-async fn check(api: &Api) -> Result<(), String> {
+async fn check(api: &ReplicaApi) -> Result<(), String> {
     let status = api.node.status().await;
     let status = status.map_err(|_| HAS_STOPPED)?;
     if status.diverged.contains(&api.node.id()) {

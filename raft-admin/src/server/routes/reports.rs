@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::forward::named_node;
 use super::placement::HostedGroup;
-use crate::actions::Told;
+use crate::actions::WithMessage;
 use crate::actions::offers::{GroupKind, Offer, offers};
 use crate::api::{NodeReport, NodeView, Problem, SettingReport, SettingsReport, now};
 use crate::health::StopVerdict;
@@ -21,7 +21,7 @@ use crate::health::overview::Overview;
 use crate::http::Streams;
 use crate::server::events::RecentEvents;
 use crate::server::history::{History, HistoryReport};
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::survey::{own_view, survey};
 
 /// The response to `GET /cluster`.
@@ -34,7 +34,7 @@ pub(super) struct ClusterResponse {
     actions: Vec<Offer>,
 }
 
-pub(super) async fn status(api: Api) -> Result<Json<NodeReport>, Problem> {
+pub(super) async fn status(api: ReplicaApi) -> Result<Json<NodeReport>, Problem> {
     let report = api.report().await?;
     Ok(Json(NodeReport {
         unfit: !api.node.is_fit_to_serve(),
@@ -42,12 +42,12 @@ pub(super) async fn status(api: Api) -> Result<Json<NodeReport>, Problem> {
     }))
 }
 
-pub(super) async fn history(api: Api) -> Json<HistoryReport> {
+pub(super) async fn history(api: ReplicaApi) -> Json<HistoryReport> {
     let none = History::default();
     Json(api.lone().map_or(&none, |it| &it.history).report())
 }
 
-pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
+pub(super) async fn settings(api: ReplicaApi) -> Json<SettingsReport> {
     let node = &api.node;
     let config = node.config();
     let values = serde_json::to_value(&config).unwrap_or_default();
@@ -62,7 +62,10 @@ pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
     })
 }
 
-pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn events(
+    api: ReplicaApi,
+    streams: Streams,
+) -> Result<impl IntoResponse, Problem> {
     let stream = streams.begin();
     let stream = stream.map_err(|error| Problem::unavailable(&error))?;
     let recent = match api.lone() {
@@ -76,7 +79,7 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
 }
 
 /// Reports this node alone.
-pub(super) async fn own(api: Api) -> Json<NodeView> {
+pub(super) async fn own(api: ReplicaApi) -> Json<NodeView> {
     // Read this before the report, so that the report shows the effect of any command that has
     // released its reservation.
     let reserved = api.reservations.contains(api.node.identity().group);
@@ -88,7 +91,7 @@ pub(super) async fn own(api: Api) -> Json<NodeView> {
     })
 }
 
-pub(super) async fn cluster(api: Api) -> Json<ClusterResponse> {
+pub(super) async fn cluster(api: ReplicaApi) -> Json<ClusterResponse> {
     let mut report = survey(&api).await;
     mark_clusters(&mut report.nodes);
 
@@ -102,9 +105,12 @@ pub(super) async fn cluster(api: Api) -> Json<ClusterResponse> {
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.
-pub(super) async fn can_stop(api: Api, uri: Uri) -> Result<Json<Told<StopVerdict>>, Problem> {
+pub(super) async fn can_stop(
+    api: ReplicaApi,
+    uri: Uri,
+) -> Result<Json<WithMessage<StopVerdict>>, Problem> {
     let node = named_node(&uri)?.unwrap_or(api.node.id());
     let result = survey(&api).await.can_stop(node.get());
     let message = result.to_string();
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }

@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use super::parameters::invalid;
 use super::placement::HostedGroup;
-use crate::actions::Told;
+use crate::actions::WithMessage;
 use crate::actions::restore::{difference, effect, origin};
 use crate::api::Problem;
 use crate::backup::file::{Header, Hosted};
 use crate::group_ref::Candidate;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 
 #[derive(Serialize)]
 pub(super) struct RestorePreview {
@@ -22,9 +22,9 @@ pub(super) struct RestorePreview {
 /// Takes the beginning of a backup file. Any replica can answer, so this also works with a leader
 /// of the previous release.
 pub(super) async fn preview(
-    api: Api,
+    api: ReplicaApi,
     beginning: Bytes,
-) -> Result<Json<Told<RestorePreview>>, Problem> {
+) -> Result<Json<WithMessage<RestorePreview>>, Problem> {
     let mut lines = beginning.split_inclusive(|byte| *byte == b'\n');
     let line = lines.next().unwrap_or_default();
     let header = Header::read(&mut { line }).map_err(|error| invalid(&error.to_string()))?;
@@ -45,5 +45,5 @@ pub(super) async fn preview(
     lines.extend(warning);
     lines.push(effect(&name, &"the backup"));
     let message = lines.join("\n");
-    Ok(Json(Told { result, message }))
+    Ok(Json(WithMessage { result, message }))
 }

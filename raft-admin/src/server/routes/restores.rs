@@ -5,7 +5,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use axum::{Json, Router};
 
-use super::directory::{Done, Own, Reply};
+use super::directory::{Done, LocalDirectory, Reply};
 use super::parameters::{check_query, invalid, parse, value};
 use super::untyped::{get, post};
 use crate::api::Problem;
@@ -30,12 +30,12 @@ pub(super) fn operate() -> Router<HostApi> {
         .route("/directory/restores/{restore}/prepare", post(prepare))
 }
 
-async fn list(Own(directory): Own) -> Reply<Vec<RestoreReport>> {
+async fn list(LocalDirectory(directory): LocalDirectory) -> Reply<Vec<RestoreReport>> {
     Ok(Json(directory.restores().list().await?))
 }
 
 async fn pending(
-    Own(directory): Own,
+    LocalDirectory(directory): LocalDirectory,
     Number(restore): Number,
     uri: Uri,
 ) -> Reply<Vec<PendingGroup>> {
@@ -44,13 +44,17 @@ async fn pending(
     Ok(Json(directory.restores().pending(restore, skip).await?))
 }
 
-async fn begin(Own(directory): Own, uri: Uri, Json(new): Json<NewRestore>) -> Reply<RestoreReport> {
+async fn begin(
+    LocalDirectory(directory): LocalDirectory,
+    uri: Uri,
+    Json(new): Json<NewRestore>,
+) -> Reply<RestoreReport> {
     check_query(&uri, &[])?;
     Ok(Json(directory.restores().begin(new).await?))
 }
 
 async fn step(
-    Own(directory): Own,
+    LocalDirectory(directory): LocalDirectory,
     Number(restore): Number,
     uri: Uri,
     Json(step): Json<RestoreStep>,
@@ -61,7 +65,7 @@ async fn step(
 }
 
 async fn prepare(
-    Own(directory): Own,
+    LocalDirectory(directory): LocalDirectory,
     Number(restore): Number,
     uri: Uri,
     Json(target): Json<RestoreTarget>,

@@ -21,7 +21,7 @@ use super::parameters::{check_query, invalid, pairs, value};
 use crate::api::{GroupList, GroupReport, MemberReport, Problem};
 use crate::cluster::{Directory, GroupRecord, Shortfall};
 use crate::erased::join_all;
-use crate::server::host_state::{HostApi, HostShared};
+use crate::server::host_state::{HostAdminState, HostApi};
 
 /// Each host sends a page of this size.
 const LIMIT_MAX: usize = 1_000;
@@ -114,7 +114,7 @@ pub(super) async fn search(
     Ok(Json(merged.into_result(&search, silent)))
 }
 
-async fn list_at(api: &HostShared, host: u64, path: String) -> (u64, Option<GroupList>) {
+async fn list_at(api: &HostAdminState, host: u64, path: String) -> (u64, Option<GroupList>) {
     let mut page = page_at(api, host, &path).await;
     // This host has validated the query, so a rejection means that the other host is of the
     // previous release.

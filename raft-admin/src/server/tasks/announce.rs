@@ -26,9 +26,9 @@ use crate::api::Problem;
 use crate::erased::{IntoTree as _, join_all};
 use crate::replicas::Replicas;
 use crate::server::host_state::HostApi;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
-use crate::server::urls::{Entry, Location};
+use crate::server::urls::{Location, UrlEntry};
 
 /// The message with which nodes tell each other what they know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub(crate) struct Announcement {
     /// The group of a lone node. Absent between hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<u64>,
-    known: BTreeMap<u64, Entry>,
+    known: BTreeMap<u64, UrlEntry>,
     /// The sender's recovery epoch. Absent if its group was never recovered, or if the sender is too old to tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery_epoch: Option<u64>,
@@ -65,7 +65,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy)]
 pub(super) enum Announcer<'a> {
     /// A lone node, or a host that speaks to lone nodes, which understand only their own group.
-    Replica(&'a Api),
+    Replica(&'a ReplicaApi),
     /// A host that speaks to other hosts.
     Host(&'a Arc<Admin>),
 }
@@ -144,7 +144,7 @@ impl Deref for Announcer<'_> {
     }
 }
 
-async fn record_of_group(api: &Api, news: Announcement) {
+async fn record_of_group(api: &ReplicaApi, news: Announcement) {
     let Ok(own) = api.report().await else {
         return;
     };
@@ -191,7 +191,7 @@ impl Announcement {
 
 /// Answers an announcement with everything that this node knows.
 pub(crate) async fn answer(
-    api: Api,
+    api: ReplicaApi,
     Json(news): Json<Announcement>,
 ) -> Result<Json<Announcement>, Problem> {
     Announcer::Replica(&api).answer(news).await
@@ -219,7 +219,7 @@ async fn announce_to_lone_nodes(admin: &Arc<Admin>, host: &Host, peers: &[PeerHo
         groups.extend(page.groups.first().map(|group| group.info.id));
     }
     for group in groups {
-        if let Some(replica) = Api::of_group(admin, group) {
+        if let Some(replica) = ReplicaApi::of_group(admin, group) {
             // Hosts without this group reject it, so errors are normal.
             replica
                 .while_running(announce_once(Announcer::Replica(&replica)))
@@ -235,7 +235,9 @@ pub(super) async fn run(admin: Weak<Admin>) {
         let before = admin.urls.nodes();
         let round = async {
             match &admin.replicas {
-                Replicas::Lone(node) => round_of_lone_node(&Api::new(&admin, node.clone())).await,
+                Replicas::Lone(node) => {
+                    round_of_lone_node(&ReplicaApi::new(&admin, node.clone())).await
+                }
                 Replicas::Hosted(host) => round_of_host(&admin, host).await,
             }
         };
@@ -260,7 +262,7 @@ pub(super) async fn run(admin: Weak<Admin>) {
 }
 
 /// `None` if the node has stopped.
-async fn round_of_lone_node(api: &Api) -> Option<Round> {
+async fn round_of_lone_node(api: &ReplicaApi) -> Option<Round> {
     let was_new = api.is_new().await;
     let membership = api.node.status().await.ok()?.raft.membership;
     recall(api, membership.members().keys().map(|id| id.get()));

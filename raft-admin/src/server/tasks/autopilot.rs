@@ -17,7 +17,7 @@ use crate::autopilot::{Autopilot, CHANGE_WITHIN, HostObservation, LOOK_EVERY, Pi
 use crate::erased::join_all;
 use crate::replicas::Replicas;
 use crate::server::events::News;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 use crate::server::survey::{ANSWER_WITHIN, survey};
 use crate::server::urls::Location;
@@ -29,7 +29,7 @@ pub(super) async fn run(admin: Weak<Admin>, settings: Autopilot) {
         let look = async {
             match &admin.replicas {
                 Replicas::Lone(node) => {
-                    look_at_members(&Api::new(&admin, node.clone()), &mut pilot).await
+                    look_at_members(&ReplicaApi::new(&admin, node.clone()), &mut pilot).await
                 }
                 Replicas::Hosted(host) => look_at_hosts(&admin, host, &mut sweep).await,
             }
@@ -42,7 +42,7 @@ pub(super) async fn run(admin: Weak<Admin>, settings: Autopilot) {
     }
 }
 
-async fn look_at_members(api: &Api, pilot: &mut Pilot) -> Result<(), StopReason> {
+async fn look_at_members(api: &ReplicaApi, pilot: &mut Pilot) -> Result<(), StopReason> {
     let status = api.node.status().await?;
     let joining = status.raft.membership.joining();
     let Some(look) = pilot.look(NodeReport::of(&status), &joining) else {

@@ -18,7 +18,7 @@ use super::announce::{Announcer, announce_once};
 use crate::api::{Changed, NodeReport};
 use crate::erased::join_all;
 use crate::health::{ClusterReport, two_clusters};
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 use crate::server::urls::Location;
 
@@ -32,7 +32,10 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// Asks until the node has joined, or the API is dropped.
 pub(crate) async fn run(admin: Weak<Admin>, group: GroupId, address: String) {
     let mut last = String::new();
-    while let Some(api) = admin.upgrade().and_then(|it| Api::of_group(&it, group)) {
+    while let Some(api) = admin
+        .upgrade()
+        .and_then(|it| ReplicaApi::of_group(&it, group))
+    {
         match api.while_running(attempt(&api, &address)).await {
             None | Some(Ok(true)) => return,
             Some(Err(error)) if error != last => {
@@ -47,7 +50,7 @@ pub(crate) async fn run(admin: Weak<Admin>, group: GroupId, address: String) {
 }
 
 /// Returns whether the node has nothing more to do. The error is a human-readable message.
-async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
+async fn attempt(api: &ReplicaApi, address: &str) -> Result<bool, String> {
     let mut has_read = false;
     while let Ok(own) = api.report().await {
         match next_step(&own, has_read) {
@@ -68,7 +71,7 @@ async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
 }
 
 /// Asks one node after the other.
-async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
+async fn ask(api: &ReplicaApi, own: &NodeReport, address: &str) -> Result<(), String> {
     // Only nodes of this group answer an announcement.
     let (nodes, mut errors) = announce_once(Announcer::Replica(api)).await;
 
@@ -86,7 +89,7 @@ async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
 
 /// Drops the strangers from `nodes`. Fails if the rest belong to two clusters, because asking one
 /// would choose between them. The two need not know of each other.
-async fn of_one_cluster(api: &Api, nodes: Vec<Location>) -> Result<Vec<Location>, String> {
+async fn of_one_cluster(api: &ReplicaApi, nodes: Vec<Location>) -> Result<Vec<Location>, String> {
     let look = |node| api.ask::<ClusterReport>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
     let answers = join_all(nodes.iter().map(look)).await;
     let views = answers
@@ -110,7 +113,12 @@ async fn of_one_cluster(api: &Api, nodes: Vec<Location>) -> Result<Vec<Location>
     two_clusters(&ClusterReport::new(views.concat()).nodes).map_or(Ok(nodes), Err)
 }
 
-async fn ask_at(api: &Api, node: &Location, own: &NodeReport, address: &str) -> Result<(), String> {
+async fn ask_at(
+    api: &ReplicaApi,
+    node: &Location,
+    own: &NodeReport,
+    address: &str,
+) -> Result<(), String> {
     let look = (Method::GET, "/cluster");
     let group: ClusterReport = api.ask(node, look, &(), LOOK_WITHIN).await?;
     let request = request(own, address, &group.nodes);

@@ -13,7 +13,7 @@ use raft_core::internal::stamps::prepare;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::health::Unmigrated;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 
 /// The timeout of each step of an attempt. A migration that takes longer continues, and the next
@@ -39,7 +39,10 @@ struct Attempts {
 pub(crate) async fn run(admin: Weak<Admin>, group: GroupId) {
     let mut attempts = Attempts::default();
 
-    while let Some(api) = admin.upgrade().and_then(|it| Api::of_group(&it, group)) {
+    while let Some(api) = admin
+        .upgrade()
+        .and_then(|it| ReplicaApi::of_group(&it, group))
+    {
         let attempt = Box::pin(attempts.attempt_if_due(&api));
         let Some(took) = api.while_running(attempt).await else {
             return;
@@ -57,7 +60,7 @@ pub(crate) async fn run(admin: Weak<Admin>, group: GroupId) {
 
 impl Attempts {
     /// Returns how long the migrations took.
-    async fn attempt_if_due(&mut self, api: &Api) -> Duration {
+    async fn attempt_if_due(&mut self, api: &ReplicaApi) -> Duration {
         let is_due = !self.has_result || api.unmigrated().is_some();
         if !is_due || !matches!(timeout(STEP_WITHIN, api.node.caught_up()).await, Ok(Ok(_))) {
             return Duration::ZERO;

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::api::NodeReport;
 use crate::erased::join_all;
-use crate::server::replica::Api;
+use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
@@ -47,7 +47,7 @@ pub(super) async fn find_own(api: &Admin, host: &Host) {
 pub(super) async fn hear(api: &Arc<Admin>, node: u64, epochs: BTreeMap<u64, u64>) -> bool {
     let mut has_later = false;
     for (group, epoch) in epochs.into_iter().take(ANNOUNCED_MAX) {
-        if let Some(replica) = Api::of_group(api, GroupId::new(group))
+        if let Some(replica) = ReplicaApi::of_group(api, GroupId::new(group))
             && epoch > replica.node.identity().epoch.get()
             && let Ok(own) = replica.report().await
         {
@@ -73,7 +73,7 @@ async fn watch_recovery(api: Weak<Admin>, mut own: NodeReport) {
     let group = GroupId::new(own.group);
     while let Some(api) = api.upgrade() {
         // A replica that restarts must stay fenced.
-        if let Some(replica) = Api::of_group(&api, group)
+        if let Some(replica) = ReplicaApi::of_group(&api, group)
             && let Ok(report) = replica.report().await
         {
             own = report;
@@ -89,7 +89,7 @@ async fn watch_recovery(api: Weak<Admin>, mut own: NodeReport) {
 }
 
 /// Asks the members whether they still run the old epoch, which a host does not announce.
-async fn ask_for_epochs(api: &Api, own: &NodeReport) {
+async fn ask_for_epochs(api: &ReplicaApi, own: &NodeReport) {
     let others = own.members.iter().filter(|member| member.id != own.id);
     let asked = others.map(async |member| {
         let (node, request) = (

@@ -17,16 +17,16 @@ use tokio::time::sleep;
 use super::commit::{commit, ready};
 use crate::api::Problem;
 use crate::api::restore::{LastRestore, Subject};
-use crate::cluster::current::Current;
-use crate::cluster::local::Local;
+use crate::cluster::current::CurrentReplica;
+use crate::cluster::local::LocalContext;
 use crate::cluster::state::{Lineage, ReservationChange, RestoreChange};
 
 /// A cancellation ends a running upload within this time.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Excludes other uploads into the same group on this host, until it is dropped.
-struct Turn<'a> {
-    local: &'a Local,
+struct LoadGuard<'a> {
+    local: &'a LocalContext,
     group: u64,
 }
 
@@ -38,7 +38,7 @@ struct Upload {
 }
 
 pub(super) async fn load(
-    local: &Local,
+    local: &LocalContext,
     restore: Option<u64>,
     node: &Node,
     work: BoxFuture<'_, Result<LogId, Problem>>,
@@ -59,7 +59,7 @@ pub(super) async fn load(
         return Ok(entry);
     };
 
-    let _turn = Turn::take(local, id)?;
+    let _turn = LoadGuard::take(local, id)?;
     let term = term_as_leader(node)?;
     let current = ready(local).await?;
     let upload = Upload::next(&current, restore, subject)?;
@@ -100,7 +100,7 @@ pub(super) async fn load(
 
 /// The restore that has reserved this group, if any. When an operator restores a single file into
 /// the group, the file replaces that restore's backup.
-fn restore_of(local: &Local, subject: &Subject) -> Option<u64> {
+fn restore_of(local: &LocalContext, subject: &Subject) -> Option<u64> {
     let copy = local.copy()?;
     let table = &copy.read().restores;
     let restore = table.reservations.get(subject)?.restore;
@@ -109,7 +109,7 @@ fn restore_of(local: &Local, subject: &Subject) -> Option<u64> {
 
 /// Records the restore of a single file, if possible. That restore must work without the directory,
 /// and only the choice of later backups depends on the record.
-async fn note_unreserved(local: &Local, group: Lineage, entry: LogId) {
+async fn note_unreserved(local: &LocalContext, group: Lineage, entry: LogId) {
     let last = LastRestore {
         index: entry.index.get(),
         ..LastRestore::default()
@@ -122,7 +122,7 @@ async fn note_unreserved(local: &Local, group: Lineage, entry: LogId) {
 }
 
 impl Upload {
-    fn next(current: &Current, restore: u64, subject: Subject) -> Result<Self, Problem> {
+    fn next(current: &CurrentReplica, restore: u64, subject: Subject) -> Result<Self, Problem> {
         let state = current.copy.read();
         let held = state.restores.held(restore, &subject);
         let reservation =
@@ -137,7 +137,7 @@ impl Upload {
 
     /// Commits the change. Reports every failure as retryable, because the operator's next attempt
     /// finds out whether the group is done.
-    async fn commit(&self, local: &Local, change: ReservationChange) -> Result<(), Problem> {
+    async fn commit(&self, local: &LocalContext, change: ReservationChange) -> Result<(), Problem> {
         let change = RestoreChange::Group {
             restore: self.restore,
             subject: self.subject.clone(),
@@ -147,7 +147,7 @@ impl Upload {
         committed.map_err(|problem| Problem::unavailable(&problem))
     }
 
-    async fn superseded(&self, current: &Current) {
+    async fn superseded(&self, current: &CurrentReplica) {
         let is_latest = || {
             let state = current.copy.read();
             let held = state.restores.held(self.restore, &self.subject);
@@ -160,8 +160,8 @@ impl Upload {
     }
 }
 
-impl<'a> Turn<'a> {
-    fn take(local: &'a Local, group: u64) -> Result<Self, Problem> {
+impl<'a> LoadGuard<'a> {
+    fn take(local: &'a LocalContext, group: u64) -> Result<Self, Problem> {
         if !local.loading.lock().insert(group) {
             return Err(try_again("the group is loading a backup already"));
         }
@@ -169,7 +169,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for LoadGuard<'_> {
     fn drop(&mut self) {
         self.local.loading.lock().remove(&self.group);
     }

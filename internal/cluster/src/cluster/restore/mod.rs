@@ -27,10 +27,11 @@ pub(super) use self::peers::answer;
 use self::set_aside::set_aside;
 use super::creation::check_label;
 use super::errors::{invalid, rejected};
-use super::local::Local;
+use super::local::LocalContext;
 use super::reserved;
 use super::state::{
-    Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
+    Command, DirectoryData, Lineage, ReservationChange, ReservationStage, RestoreChange,
+    RestoreEntry,
 };
 use crate::api::Problem;
 use crate::api::directory::GroupRecord;
@@ -44,11 +45,11 @@ const TEXT_BYTES_MAX: usize = 4_096;
 /// The restores in a cluster directory. Each call makes one attempt, and may be repeated after the status 503.
 #[derive(Clone, Copy)]
 pub struct Restores<'a> {
-    local: &'a Local,
+    local: &'a LocalContext,
 }
 
 impl<'a> Restores<'a> {
-    pub(super) fn new(local: &'a Local) -> Self {
+    pub(super) fn new(local: &'a LocalContext) -> Self {
         Self { local }
     }
 
@@ -248,7 +249,7 @@ impl std::fmt::Debug for Restores<'_> {
 }
 
 /// The commands that copy the restores of a former directory into a new one.
-pub(super) fn inheritance(former: &State) -> Vec<Command> {
+pub(super) fn inheritance(former: &DirectoryData) -> Vec<Command> {
     let revision = former.restores.revision;
     former
         .restores
@@ -259,10 +260,10 @@ pub(super) fn inheritance(former: &State) -> Vec<Command> {
 
 /// The groups that a cancellation sets aside. An unnamed group stays, because a backup could never
 /// be restored under its id again.
-fn doomed(state: &State, subjects: &[Subject]) -> Vec<Lineage> {
+fn doomed(state: &DirectoryData, subjects: &[Subject]) -> Vec<Lineage> {
     let is_cancelled = |subject| {
         let reservation = state.restores.reservations.get(subject);
-        reservation.is_some_and(|it| it.stage == Stage::Cancelled)
+        reservation.is_some_and(|it| it.stage == ReservationStage::Cancelled)
     };
 
     subjects

@@ -8,13 +8,13 @@ use raft_core::internal::cluster::Holding;
 use super::commit::ready;
 use crate::api::Problem;
 use crate::api::directory::HostState;
-use crate::cluster::local::{ANSWER_WITHIN, Local};
+use crate::cluster::local::{ANSWER_WITHIN, LocalContext};
 use crate::cluster::messages::{Answer, Question, RestoreQuestion};
 use crate::cluster::state::Lineage;
 
 /// Asks every host to catch up and snapshot its copy, so that it honours the reservations even
 /// after a restart. A host that fails here learns of them when its copy catches up.
-pub(super) async fn persist_everywhere(local: &Local) {
+pub(super) async fn persist_everywhere(local: &LocalContext) {
     let hosts: Vec<u64> = local
         .roster()
         .iter()
@@ -27,7 +27,7 @@ pub(super) async fn persist_everywhere(local: &Local) {
 
 /// Asks each reachable one of `hosts`, and returns those that answer [`Answer::Done`].
 pub(super) async fn confirming(
-    local: &Local,
+    local: &LocalContext,
     hosts: &[u64],
     question: RestoreQuestion,
 ) -> Vec<u64> {
@@ -48,7 +48,7 @@ pub(super) async fn confirming(
 }
 
 pub(in crate::cluster) async fn answer(
-    local: &Local,
+    local: &LocalContext,
     question: RestoreQuestion,
 ) -> Result<Answer, Problem> {
     match question {
@@ -64,7 +64,7 @@ pub(in crate::cluster) async fn answer(
     }
 }
 
-async fn discard(local: &Local, group: Lineage) -> Result<Answer, Problem> {
+async fn discard(local: &LocalContext, group: Lineage) -> Result<Answer, Problem> {
     let current = ready(local).await?;
     let Some(Holding::Replica(view)) = local.holdings(&[group.id]).await?.pop() else {
         return Ok(Answer::Done);

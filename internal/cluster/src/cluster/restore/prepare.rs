@@ -9,15 +9,15 @@ use crate::api::Problem;
 use crate::api::directory::{GroupRecord, NewPlacedGroup};
 use crate::api::restore::{RestoreTarget, Subject};
 use crate::cluster::creation::Creation;
-use crate::cluster::current::Current;
+use crate::cluster::current::CurrentReplica;
 use crate::cluster::errors::rejected;
-use crate::cluster::local::Local;
+use crate::cluster::local::LocalContext;
 use crate::cluster::messages::RestoreQuestion;
 use crate::cluster::placement::without;
-use crate::cluster::state::{Command, GroupChange, Lineage, State};
+use crate::cluster::state::{Command, DirectoryData, GroupChange, Lineage};
 
 pub(super) async fn prepare(
-    local: &Local,
+    local: &LocalContext,
     restore: u64,
     target: RestoreTarget,
 ) -> Result<GroupRecord, Problem> {
@@ -66,7 +66,7 @@ pub(super) async fn prepare(
 
 /// The group's record, if it has been restored since this restore began. That happens when the
 /// response to its upload was lost.
-fn finished(state: &State, restore: u64, subject: &Subject) -> Option<GroupRecord> {
+fn finished(state: &DirectoryData, restore: u64, subject: &Subject) -> Option<GroupRecord> {
     let group = state.record(state.holder(subject)?.lineage.id)?;
     let is_done = group.last_restore?.restore >= restore && !group.is_restoring;
     is_done.then_some(group)
@@ -74,7 +74,7 @@ fn finished(state: &State, restore: u64, subject: &Subject) -> Option<GroupRecor
 
 /// The request that creates the group. A named group keeps its id from the backup, unless the
 /// cluster has given the name a different id or has already used that one.
-fn new_group(state: &State, subject: &Subject, target: &RestoreTarget) -> NewPlacedGroup {
+fn new_group(state: &DirectoryData, subject: &Subject, target: &RestoreTarget) -> NewPlacedGroup {
     let keeps_id = match subject {
         Subject::Id(_) => true,
         Subject::Name(_) => {
@@ -92,8 +92,8 @@ fn new_group(state: &State, subject: &Subject, target: &RestoreTarget) -> NewPla
 /// Sets the group aside if it cannot commit a backup, because too many voters have stopped or have
 /// no replica. A silent host does not count, because it may return.
 async fn give_up_if_stopped(
-    local: &Local,
-    current: &Current,
+    local: &LocalContext,
+    current: &CurrentReplica,
     group: Lineage,
 ) -> Result<(), Problem> {
     let Some(entry) = current.copy.read().groups.get(&group.id).cloned() else {

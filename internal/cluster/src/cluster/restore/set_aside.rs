@@ -6,16 +6,16 @@
 
 use super::peers::confirming;
 use crate::api::Problem;
-use crate::cluster::current::Current;
-use crate::cluster::local::Local;
+use crate::cluster::current::CurrentReplica;
+use crate::cluster::local::LocalContext;
 use crate::cluster::messages::RestoreQuestion;
 use crate::cluster::placement::without;
 use crate::cluster::state::{Command, GroupChange, GroupEntry, Lineage};
 
 /// Records the group as destroyed once too few replicas are left for a quorum. Repeat it after an error.
 pub(super) async fn set_aside(
-    local: &Local,
-    current: &Current,
+    local: &LocalContext,
+    current: &CurrentReplica,
     group: Lineage,
 ) -> Result<(), Problem> {
     let id = group.id;

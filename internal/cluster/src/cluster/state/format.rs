@@ -19,8 +19,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Command, Format};
-use super::records::State;
-use super::restores::Row;
+use super::records::DirectoryData;
+use super::restores::RestoreRow;
 
 const WHAT: &str = "the cluster's directory";
 
@@ -36,7 +36,7 @@ struct Head {
 #[derive(Serialize, Deserialize)]
 enum Extra {
     Upgraded,
-    Restore(Row),
+    Restore(RestoreRow),
 }
 
 /// Maps each command's format to a command version. Format 1 is version 0, a state machine's
@@ -61,7 +61,7 @@ impl Command {
     }
 }
 
-impl State {
+impl DirectoryData {
     pub(super) fn encode(&self) -> Result<Vec<u8>, StateMachineError> {
         let extras = self.extras();
         let format = if extras.is_empty() {

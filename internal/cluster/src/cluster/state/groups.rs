@@ -5,12 +5,12 @@
 //! group, and a creation can be abandoned only before it is live.
 
 use super::command::GroupChange;
-use super::records::{GroupEntry, Members, Note, Phase, State};
+use super::records::{DirectoryData, GroupEntry, Members, Note, Phase};
 
 /// Bounds the memory, because every host holds all records, including those of destroyed groups.
 const RECORDS_MAX: usize = 4_000_000;
 
-impl State {
+impl DirectoryData {
     /// Computes a group's record after a change, without storing it. The error is a human-readable
     /// reason for rejecting the change.
     pub(crate) fn revised_group(

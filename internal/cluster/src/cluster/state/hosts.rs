@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::command::HostChange;
-use super::records::{HostEntry, Profile, State};
+use super::records::{DirectoryData, HostEntry, Profile};
 use crate::api::directory::HostState;
 
 pub(crate) const WEIGHT_DEFAULT: u32 = 100;
@@ -16,7 +16,7 @@ const ADDRESS_BYTES_MAX: usize = 1_024;
 /// Every host that is not retired is a member of the directory's group, which has a limit too.
 const HOSTS_MAX: usize = 1_000;
 
-impl State {
+impl DirectoryData {
     /// Computes all host records after an operator's changes, without storing them. Fails if any
     /// change does.
     pub(crate) fn revised_hosts(

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use super::command::Command;
 use super::format::command_versions;
-use super::records::{Phase, State};
+use super::records::{DirectoryData, Phase};
 use super::restores::RestoreChange;
 use crate::api::directory::HostState;
 use crate::api::restore::Subject;
@@ -37,7 +37,7 @@ pub(crate) struct Copies {
 /// The state of one replica of a directory.
 #[derive(Default)]
 pub(crate) struct LocalCopy {
-    state: RwLock<State>,
+    state: RwLock<DirectoryData>,
     /// Incremented with each change.
     revision: AtomicU64,
     /// The records that have changed since they were last taken.
@@ -82,7 +82,7 @@ impl StateMachines for Copies {
 }
 
 impl LocalCopy {
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, DirectoryData> {
         self.state.read()
     }
 
@@ -90,7 +90,7 @@ impl LocalCopy {
         self.revision.load(Ordering::Acquire)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    fn write(&self) -> RwLockWriteGuard<'_, DirectoryData> {
         let state = self.state.write();
         self.revision.fetch_add(1, Ordering::Release);
         state
@@ -121,7 +121,7 @@ impl StateMachine for Machine {
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state = State::decode(from)?;
+        let state = DirectoryData::decode(from)?;
         *self.copy.write() = state;
         self.copy.news.lock().has_all = true;
         self.changed.notify_one();
@@ -137,7 +137,7 @@ impl StateMachine for Machine {
     }
 }
 
-impl State {
+impl DirectoryData {
     /// Applies one command. The error is a human-readable reason for rejecting it.
     pub(super) fn apply(&mut self, command: &Command) -> Result<(), String> {
         match command {

@@ -15,5 +15,7 @@ mod tests;
 pub(super) use command::{Command, GroupChange, HostChange};
 pub(super) use hosts::{WEIGHT_DEFAULT, check_zone_and_weight, was_removed};
 pub(super) use machine::{Backlog, Copies, LocalCopy};
-pub(super) use records::{GroupEntry, HostEntry, Members, Note, Phase, Profile, State};
-pub(super) use restores::{Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage};
+pub(super) use records::{DirectoryData, GroupEntry, HostEntry, Members, Note, Phase, Profile};
+pub(super) use restores::{
+    Lineage, ReservationChange, ReservationStage, RestoreChange, RestoreEntry,
+};

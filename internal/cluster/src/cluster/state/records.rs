@@ -14,7 +14,7 @@ use crate::group_name::{ids_of, is_name_of};
 
 /// The directory's replicated data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct DirectoryData {
     /// The directory's own recovery epoch at the start of the last census. `None` before the first
     /// census.
     pub(crate) census_epoch: Option<u64>,
@@ -113,7 +113,7 @@ pub(crate) enum Note {
     Rival,
 }
 
-impl State {
+impl DirectoryData {
     /// The groups that claim a name, the oldest first. Outside a census there is at most one.
     pub(crate) fn claims<'a>(
         &'a self,
@@ -315,7 +315,7 @@ impl GroupEntry {
         }
     }
 
-    /// The record without the fields about restores, which [`State::record`] adds.
+    /// The record without the fields about restores, which [`DirectoryData::record`] adds.
     pub(crate) fn record(&self, id: u64) -> GroupRecord {
         GroupRecord {
             id,

@@ -51,14 +51,14 @@ pub(crate) struct Reservation {
     /// The group that clients used before the restore. Any other group with this subject is empty
     /// until it is restored.
     pub(crate) former: Option<Lineage>,
-    pub(crate) stage: Stage,
+    pub(crate) stage: ReservationStage,
     /// The number of the latest upload. Only that upload may end the reservation, because it may
     /// still overwrite what an earlier one has loaded.
     pub(crate) upload: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Stage {
+pub(crate) enum ReservationStage {
     Reserved,
     /// The backup was rejected, and the former group serves again.
     Released,
@@ -89,7 +89,7 @@ pub(crate) enum RestoreChange {
     /// During a census: a copy of a former directory has this row.
     Inherit {
         revision: u64,
-        row: Row,
+        row: RestoreRow,
     },
 }
 
@@ -116,7 +116,7 @@ pub(crate) enum ReservationChange {
 /// One row of the table. Snapshots and commands carry the table row by row, so that each record has
 /// a bounded size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Row {
+pub(crate) enum RestoreRow {
     Revision(u64),
     Restore(u64, RestoreEntry),
     Reservation(Subject, Reservation),
@@ -140,7 +140,8 @@ impl RestoreTable {
 
     pub(crate) fn is_reserved(&self, subject: &Subject) -> bool {
         let reservation = self.reservations.get(subject);
-        reservation.is_some_and(|it| it.stage != Stage::Released) || self.doubted.contains(subject)
+        reservation.is_some_and(|it| it.stage != ReservationStage::Released)
+            || self.doubted.contains(subject)
     }
 
     pub(crate) fn last_restore(&self, group: Lineage) -> Option<LastRestore> {
@@ -153,7 +154,9 @@ impl RestoreTable {
         let is_sealed = self.restores.get(&restore).is_some_and(|it| it.is_sealed);
         self.reservations
             .get(subject)
-            .filter(|it| is_sealed && it.restore == restore && it.stage == Stage::Reserved)
+            .filter(|it| {
+                is_sealed && it.restore == restore && it.stage == ReservationStage::Reserved
+            })
             .ok_or_else(|| NOT_HELD.to_owned())
     }
 
@@ -246,7 +249,7 @@ impl RestoreTable {
                 self.reserve(restore, subject, backup_time, holder)?;
             }
             (ReservationChange::Load { upload }, Some(own))
-                if own.stage == Stage::Reserved && upload > own.upload =>
+                if own.stage == ReservationStage::Reserved && upload > own.upload =>
             {
                 own.upload = upload;
             }
@@ -258,7 +261,10 @@ impl RestoreTable {
                     date,
                 },
                 Some(own),
-            ) if own.stage == Stage::Reserved && own.upload == upload && current == Some(group) => {
+            ) if own.stage == ReservationStage::Reserved
+                && own.upload == upload
+                && current == Some(group) =>
+            {
                 let entry = self.restores.get_mut(&restore).ok_or(ENDED)?;
                 entry.done += 1;
                 entry.active_at = date;
@@ -277,14 +283,15 @@ impl RestoreTable {
             }
             (ReservationChange::Release, Some(own)) => {
                 if current.is_some() && current == own.former {
-                    own.stage = Stage::Released;
+                    own.stage = ReservationStage::Released;
                 }
             }
             (ReservationChange::Cancel, Some(own)) => {
-                let is_empty =
-                    own.stage != Stage::Released && current.is_some() && current != own.former;
+                let is_empty = own.stage != ReservationStage::Released
+                    && current.is_some()
+                    && current != own.former;
                 if is_empty {
-                    own.stage = Stage::Cancelled;
+                    own.stage = ReservationStage::Cancelled;
                 } else {
                     self.reservations.remove(subject);
                 }
@@ -315,12 +322,12 @@ impl RestoreTable {
             ));
         }
 
-        let former = match known.filter(|it| it.stage != Stage::Released) {
+        let former = match known.filter(|it| it.stage != ReservationStage::Released) {
             Some(known) => known.former,
             None => holder.filter(|it| it.is_live).map(|it| it.lineage),
         };
         // An empty group that is about to be destroyed must not get a backup, and then writes.
-        let is_doomed = known.is_some_and(|it| it.stage == Stage::Cancelled)
+        let is_doomed = known.is_some_and(|it| it.stage == ReservationStage::Cancelled)
             && holder.is_some()
             && matches!(subject, Subject::Name(_));
         let reservation = Reservation {
@@ -328,9 +335,9 @@ impl RestoreTable {
             backup_time,
             former,
             stage: if is_doomed {
-                Stage::Cancelled
+                ReservationStage::Cancelled
             } else {
-                Stage::Reserved
+                ReservationStage::Reserved
             },
             upload: known.map_or(0, |it| it.upload),
         };
@@ -341,9 +348,9 @@ impl RestoreTable {
 
     /// Takes a row from a former directory. The latest copy replaces all others instead of being
     /// merged with them, because a row that it lacks may be a reservation that has ended.
-    fn inherit(&mut self, revision: u64, row: &Row) {
-        if let Row::Reservation(subject, reservation) = row
-            && reservation.stage != Stage::Released
+    fn inherit(&mut self, revision: u64, row: &RestoreRow) {
+        if let RestoreRow::Reservation(subject, reservation) = row
+            && reservation.stage != ReservationStage::Released
         {
             self.doubted.insert(subject.clone());
         }
@@ -380,42 +387,42 @@ impl RestoreTable {
     }
 
     /// The whole table. It has no rows if the cluster has never restored a group.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        let revision = (self.revision > 0).then_some(Row::Revision(self.revision));
+    pub(crate) fn rows(&self) -> impl Iterator<Item = RestoreRow> {
+        let revision = (self.revision > 0).then_some(RestoreRow::Revision(self.revision));
         let restores = self
             .restores
             .iter()
-            .map(|(id, it)| Row::Restore(*id, it.clone()));
+            .map(|(id, it)| RestoreRow::Restore(*id, it.clone()));
         let reservations = self
             .reservations
             .iter()
-            .map(|(subject, it)| Row::Reservation(subject.clone(), it.clone()));
+            .map(|(subject, it)| RestoreRow::Reservation(subject.clone(), it.clone()));
         let restored = self
             .restored
             .iter()
-            .map(|(group, it)| Row::Restored(*group, *it));
+            .map(|(group, it)| RestoreRow::Restored(*group, *it));
 
         revision
             .into_iter()
             .chain(restores)
             .chain(reservations)
             .chain(restored)
-            .chain(self.doubted.iter().cloned().map(Row::Doubted))
+            .chain(self.doubted.iter().cloned().map(RestoreRow::Doubted))
     }
 
-    pub(super) fn insert(&mut self, row: Row) {
+    pub(super) fn insert(&mut self, row: RestoreRow) {
         match row {
-            Row::Revision(revision) => self.revision = revision,
-            Row::Restore(id, entry) => {
+            RestoreRow::Revision(revision) => self.revision = revision,
+            RestoreRow::Restore(id, entry) => {
                 self.restores.insert(id, entry);
             }
-            Row::Reservation(subject, reservation) => {
+            RestoreRow::Reservation(subject, reservation) => {
                 self.reservations.insert(subject, reservation);
             }
-            Row::Restored(group, last) => {
+            RestoreRow::Restored(group, last) => {
                 self.restored.insert(group, last);
             }
-            Row::Doubted(subject) => {
+            RestoreRow::Doubted(subject) => {
                 self.doubted.insert(subject);
             }
         }

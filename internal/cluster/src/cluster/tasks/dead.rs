@@ -9,7 +9,7 @@ use crate::api::directory::{HostRecord, HostState};
 use crate::autopilot::dead_hosts::DeadHosts;
 use crate::autopilot::{Autopilot, LOOK_EVERY, Mode};
 use crate::cluster::answer::observe;
-use crate::cluster::local::{ANSWER_WITHIN, Local};
+use crate::cluster::local::{ANSWER_WITHIN, LocalContext};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::state::{Command, HostChange};
 
@@ -36,7 +36,7 @@ impl DeadWatch {
     /// Checks for dead hosts if a check is due, and returns the commands that remove them.
     pub(super) async fn look(
         &mut self,
-        local: &Local,
+        local: &LocalContext,
         settings: &Autopilot,
         hosts: &[HostRecord],
     ) -> Result<Vec<Command>, Problem> {

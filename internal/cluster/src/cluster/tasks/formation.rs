@@ -22,10 +22,10 @@ use super::task::{Round, Task};
 use crate::api::Problem;
 use crate::api::directory::{HostRecord, HostState};
 use crate::cluster::contacts::{DiskRecord, Exclusion};
-use crate::cluster::current::Current;
+use crate::cluster::current::CurrentReplica;
 use crate::cluster::errors::{invalid, rejected};
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::{ANSWER_WITHIN, AWAITS_OPERATOR, Local};
+use crate::cluster::local::{ANSWER_WITHIN, AWAITS_OPERATOR, LocalContext};
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange};
 use crate::directory_id::{self, are_related};
@@ -54,7 +54,7 @@ impl Task for Formation {
         &all.formation
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         read_disk(local).await?;
         suggest_addresses(local).await?;
         let is_settled = self.greet(local).await;
@@ -124,7 +124,7 @@ impl Formation {
 
     /// Greets the hosts that are not known to work in the same directory. Returns `true` if no host
     /// needed a greeting.
-    async fn greet(&mut self, local: &Local) -> bool {
+    async fn greet(&mut self, local: &LocalContext) -> bool {
         let mut urls = all_urls(local);
         self.answered.retain(|url, _| urls.contains(url));
         let own = local.hello();
@@ -187,7 +187,7 @@ impl Formation {
 }
 
 /// Reads the disk's history from the catalog's tombstones, and stores it in the contacts.
-async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
+async fn read_disk(local: &LocalContext) -> Result<DiskRecord, Problem> {
     let deleted = local
         .layer
         .former_replicas(directory_id::OF_TOMBSTONES)
@@ -207,7 +207,7 @@ async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
 
 /// Whether this host should bootstrap the cluster: it has the lowest id among the hosts that may,
 /// all hosts reach each other, and none has had a directory.
-fn may_bootstrap(local: &Local, own: &Hello, others: &[Hello]) -> bool {
+fn may_bootstrap(local: &LocalContext, own: &Hello, others: &[Hello]) -> bool {
     let all = || others.iter().chain([own]);
     let are_new = all().all(|it| it.recorded_directory().is_none() && it.reaches_all);
 
@@ -263,7 +263,7 @@ fn choice_of_clusters(own: &Hello, guide: &Hello, others: &[Hello]) -> Option<St
 }
 
 /// Logs the fix, once, if the hosts are all waiting to join each other.
-fn advise_operator(local: &Local, all: &[Hello]) {
+fn advise_operator(local: &LocalContext, all: &[Hello]) {
     let will_bootstrap = all.iter().any(|host| list_each_other(host, all.iter()));
     let awaits_operator = join_only_each_other(all) && !will_bootstrap;
 
@@ -277,7 +277,7 @@ fn advise_operator(local: &Local, all: &[Hello]) {
 
 /// Whether this host runs groups that a program has bootstrapped with some of `others`, and knows
 /// no host beyond `others`.
-fn share_groups(local: &Local, others: &[Hello]) -> bool {
+fn share_groups(local: &LocalContext, others: &[Hello]) -> bool {
     let is_in_use = local.contacts.lock().disk.is_some_and(|it| it.is_in_use);
     let view = local.view();
     let known = local.known_hosts();
@@ -288,7 +288,7 @@ fn share_groups(local: &Local, others: &[Hello]) -> bool {
 }
 
 /// Asks to join the directory of `guide`.
-async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem> {
+async fn follow(local: &LocalContext, own: Hello, guide: &Hello) -> Result<(), Problem> {
     // A recovery has left this replica out. Erase it, and the leader will send a new one.
     if let Some(id) = own
         .directory
@@ -322,7 +322,7 @@ async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem>
 
 /// Asks a higher-ranking foreign cluster to take this host back. That cluster may know the host
 /// from before it lost its disk, and may have retired it.
-async fn ask_foreign_cluster(local: &Local, own: &Hello) {
+async fn ask_foreign_cluster(local: &LocalContext, own: &Hello) {
     let guide = local
         .contacts
         .lock()
@@ -345,7 +345,7 @@ async fn ask_foreign_cluster(local: &Local, own: &Hello) {
     }
 }
 
-fn set_exclusion(local: &Local, guide: &Hello, reason: Option<String>) {
+fn set_exclusion(local: &LocalContext, guide: &Hello, reason: Option<String>) {
     let exclusion = guide.directory.zip(reason);
     local.contacts.lock().exclusion = exclusion.map(|(directory, reason)| Exclusion {
         directory,
@@ -354,7 +354,7 @@ fn set_exclusion(local: &Local, guide: &Hello, reason: Option<String>) {
     });
 }
 
-fn all_urls(local: &Local) -> BTreeSet<String> {
+fn all_urls(local: &LocalContext) -> BTreeSet<String> {
     let mut urls = BTreeSet::from_iter(local.environment.configured_urls());
     urls.extend(local.environment.announced_urls());
     urls.extend(
@@ -386,7 +386,7 @@ fn all_urls(local: &Local) -> BTreeSet<String> {
 }
 
 /// The hosts that need no greeting.
-fn settled_hosts(local: &Local) -> Vec<HostRecord> {
+fn settled_hosts(local: &LocalContext) -> Vec<HostRecord> {
     let own = local.hello();
     let is_ready = own.is_led && local.current().is_ok_and(|it| it.check_complete().is_ok());
     let mut hosts = local.roster();
@@ -405,7 +405,7 @@ fn settled_hosts(local: &Local) -> Vec<HostRecord> {
 
 /// Gives the transport addresses to try for unreachable hosts, because those in the memberships may
 /// be outdated. The last suggestion is tried first.
-async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
+async fn suggest_addresses(local: &LocalContext) -> Result<(), Problem> {
     let mut peers = Vec::from_iter(local.roster().iter().map(|it| peer(it.id, &it.address)));
     peers.extend(
         local
@@ -429,7 +429,7 @@ async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
 
 /// Starts a new directory at an operator's request, and returns when this host has reported its
 /// groups to it.
-pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
+pub(in crate::cluster) async fn rebuild(local: &LocalContext) -> Result<(), Problem> {
     read_disk(local).await?;
     Formation::new().greet(local).await;
     let mut hellos = Vec::from_iter(local.contacts.lock().hellos.values().cloned());
@@ -453,7 +453,7 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
     }
 
     begin(local).await?;
-    let has_reported = |current: Current| {
+    let has_reported = |current: CurrentReplica| {
         current
             .copy
             .read()
@@ -466,7 +466,7 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
 }
 
 /// Creates a directory with this host as its only voter. It decides nothing before its census has ended.
-async fn begin(local: &Local) -> Result<(), Problem> {
+async fn begin(local: &LocalContext) -> Result<(), Problem> {
     let copied = local.options.copies.all().first().map(|(id, _)| *id);
     let greeted = local
         .contacts
@@ -497,7 +497,7 @@ async fn begin(local: &Local) -> Result<(), Problem> {
 }
 
 /// Waits for `is_done`, but only for a limited time. The background tasks carry on regardless.
-async fn wait_until(local: &Local, is_done: impl Fn() -> bool) {
+async fn wait_until(local: &LocalContext, is_done: impl Fn() -> bool) {
     let deadline = Instant::now() + 2 * local.quorum_within();
     while !is_done() && Instant::now() < deadline {
         sleep(PAUSE_MIN).await;

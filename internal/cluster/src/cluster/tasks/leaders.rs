@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::task::SECOND;
 use crate::api::directory::{DirectoryState, HostState};
 use crate::api::{HostVerdict, Problem};
-use crate::cluster::local::{ANSWER_WITHIN, Local};
+use crate::cluster::local::{ANSWER_WITHIN, LocalContext};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::report::condition;
 
@@ -25,7 +25,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// Limits the requests to a host that is down.
 const ATTEMPTS_MAX: usize = 3;
 
-pub(super) async fn run(local: Arc<Local>) {
+pub(super) async fn run(local: Arc<LocalContext>) {
     if await_replicas(&local).await.is_err() {
         return; // The host has stopped.
     }
@@ -44,7 +44,7 @@ pub(super) async fn run(local: Arc<Local>) {
 }
 
 /// Waits until the host is active in a working directory, and its replicas are ready or stuck.
-async fn await_replicas(local: &Local) -> Result<(), Problem> {
+async fn await_replicas(local: &LocalContext) -> Result<(), Problem> {
     let mut last_count = None;
     let mut since = Instant::now();
 
@@ -69,7 +69,7 @@ fn unready_replicas(status: &HostStatus) -> usize {
     status.groups.starting + verdict.missing + verdict.count(Finding::Unready)
 }
 
-async fn ask_to_rebalance(local: &Local, host: u64) {
+async fn ask_to_rebalance(local: &LocalContext, host: u64) {
     for _ in 0..ATTEMPTS_MAX {
         let answer = local.ask(host, Question::Rebalance, ANSWER_WITHIN).await;
         if matches!(answer, Answer::Done) {

@@ -37,12 +37,12 @@ use tokio::task::JoinSet;
 
 pub(super) use self::formation::rebuild;
 use self::task::{Task, run};
-use super::local::Local;
+use super::local::LocalContext;
 use super::state::Backlog;
 use crate::autopilot::Autopilot;
 use crate::health::tasks::TASK_PANICKED;
 
-pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {
+pub(super) fn start(local: &Arc<LocalContext>, autopilot: Autopilot) -> JoinSet<()> {
     let roster = move || roster::Roster::new(autopilot.clone());
     let tasks = [
         supervised(local, "watch", watch::run),
@@ -67,7 +67,7 @@ pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {
 }
 
 fn in_rounds<T: Task>(
-    local: &Arc<Local>,
+    local: &Arc<LocalContext>,
     name: &'static str,
     new: impl Fn() -> T + Send + 'static,
 ) -> BoxFuture<'static, ()> {
@@ -87,9 +87,9 @@ fn in_rounds<T: Task>(
 }
 
 fn supervised<F: Future<Output = ()> + Send + 'static>(
-    local: &Arc<Local>,
+    local: &Arc<LocalContext>,
     name: &'static str,
-    mut start: impl FnMut(Arc<Local>) -> F + Send + 'static,
+    mut start: impl FnMut(Arc<LocalContext>) -> F + Send + 'static,
 ) -> BoxFuture<'static, ()> {
     let started = Arc::clone(local);
     let told = Arc::clone(local);

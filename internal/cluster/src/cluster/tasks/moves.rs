@@ -26,14 +26,14 @@ use tokio::time::Instant;
 use super::task::{Round, SECOND, Task};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
-use crate::cluster::current::Current;
+use crate::cluster::current::CurrentReplica;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::{ANSWER_WITHIN, Local, SLICE};
+use crate::cluster::local::{ANSWER_WITHIN, LocalContext, SLICE};
 use crate::cluster::messages::{Answer, Claim, Grant, Question};
 use crate::cluster::placement::{host, is_silent};
 use crate::cluster::report::scan;
 use crate::cluster::state::{Backlog, GroupEntry, Members, Phase};
-use crate::cluster::step::{Gap, Step};
+use crate::cluster::step::{MoveStep, PlacementGap};
 
 /// A move may become unblocked without any signal, so all unfinished moves are planned again at
 /// this interval.
@@ -60,7 +60,7 @@ pub(super) struct Moves {
 }
 
 struct Move {
-    stage: Stage,
+    stage: MoveStage,
     /// The host that gets a replica. `None` if the change needs no permit.
     to: Option<u64>,
     claim: Claim,
@@ -70,7 +70,7 @@ struct Move {
 }
 
 #[derive(PartialEq)]
-enum Stage {
+enum MoveStage {
     Blocked(String),
     Ready(MembershipChange),
     /// A change is under way, and this one aborts or supersedes it.
@@ -83,7 +83,7 @@ impl Task for Moves {
         &all.moves
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         self.gather(local);
         let current = local.current().ok();
         let Some(current) =
@@ -127,7 +127,7 @@ impl Task for Moves {
             || self
                 .moves
                 .values()
-                .any(|it| !matches!(it.stage, Stage::Blocked(_)));
+                .any(|it| !matches!(it.stage, MoveStage::Blocked(_)));
         Ok(match is_busy {
             true => Some(SECOND / 2),
             false => (!self.moves.is_empty()).then_some(REVIEW_EVERY),
@@ -151,7 +151,7 @@ impl Moves {
     }
 
     /// Collects the groups that must be planned again.
-    fn gather(&mut self, local: &Local) {
+    fn gather(&mut self, local: &LocalContext) {
         local.inboxes.moves.drain_into(&mut self.backlog);
         let hosts = local.roster();
         if !shares(&hosts).eq(shares(&self.hosts)) {
@@ -180,8 +180,8 @@ impl Moves {
 
     async fn plan(
         &mut self,
-        local: &Local,
-        current: &Current,
+        local: &LocalContext,
+        current: &CurrentReplica,
         groups: &[u64],
     ) -> Result<(), Problem> {
         // The record follows the membership, so skip the replica if the record shows no move to
@@ -194,7 +194,8 @@ impl Moves {
                 .filter(|it| it.members.contains(local.id));
             self.moves.contains_key(id)
                 || entry.is_some_and(|it| {
-                    it.phase == Phase::Live && Gap::of(&self.hosts, &it.record(*id)).has_steps()
+                    it.phase == Phase::Live
+                        && PlacementGap::of(&self.hosts, &it.record(*id)).has_steps()
                 })
         };
         let groups = Vec::from_iter(groups.iter().copied().filter(is_open));
@@ -215,16 +216,16 @@ impl Moves {
                 continue;
             };
 
-            if matches!(planned.stage, Stage::Ready(_)) && self.changing.contains(&id) {
-                planned.stage = Stage::Running;
+            if matches!(planned.stage, MoveStage::Ready(_)) && self.changing.contains(&id) {
+                planned.stage = MoveStage::Running;
             }
-            if matches!(planned.stage, Stage::Ready(_) | Stage::Obsolete(_))
+            if matches!(planned.stage, MoveStage::Ready(_) | MoveStage::Obsolete(_))
                 && let Some(reason) = self.paused.get(&id)
             {
-                planned.stage = Stage::Blocked(reason.clone());
+                planned.stage = MoveStage::Blocked(reason.clone());
             }
 
-            if let Stage::Blocked(reason) = &planned.stage {
+            if let MoveStage::Blocked(reason) = &planned.stage {
                 waits.insert(id, reason.clone());
             } else if former.is_none_or(|it| it.stage != planned.stage) {
                 waits.remove(&id);
@@ -236,12 +237,12 @@ impl Moves {
     }
 
     /// Renews the permits of the running moves. Returns the groups whose change may begin, each with its receiver.
-    async fn ask_for_permits(&mut self, local: &Local) -> BTreeMap<u64, Option<u64>> {
+    async fn ask_for_permits(&mut self, local: &LocalContext) -> BTreeMap<u64, Option<u64>> {
         let is_steady = self.hosts_since.elapsed() >= local.options.placement.move_delay.0;
         let is_due = |it: &Move| match it.stage {
-            Stage::Ready(_) => it.claim.is_repair || is_steady,
-            Stage::Obsolete(_) => true,
-            Stage::Blocked(_) | Stage::Running => false,
+            MoveStage::Ready(_) => it.claim.is_repair || is_steady,
+            MoveStage::Obsolete(_) => true,
+            MoveStage::Blocked(_) | MoveStage::Running => false,
         };
 
         let mut permitted = BTreeMap::new();
@@ -251,7 +252,7 @@ impl Moves {
         let mut by_receiver = BTreeMap::from_iter(former.into_iter().map(|id| (id, Vec::new())));
         for (group, planned) in &self.moves {
             match planned.to {
-                Some(to) if is_due(planned) || planned.stage == Stage::Running => {
+                Some(to) if is_due(planned) || planned.stage == MoveStage::Running => {
                     self.receivers.insert(to);
                     by_receiver.entry(to).or_default().push(planned);
                 }
@@ -286,7 +287,10 @@ impl Moves {
             for planned in moves {
                 let group = planned.claim.group;
                 let obstacle = grant.obstacles.remove(&group);
-                if let Some(reason) = obstacle.clone().filter(|_| planned.stage != Stage::Running) {
+                if let Some(reason) = obstacle
+                    .clone()
+                    .filter(|_| planned.stage != MoveStage::Running)
+                {
                     // Pause this group, so that it does not block those queued behind it.
                     self.paused.insert(group, reason);
                     self.backlog.groups.insert(group);
@@ -301,18 +305,18 @@ impl Moves {
         permitted
     }
 
-    fn begin(&mut self, local: &Arc<Local>, group: u64, to: Option<u64>) {
+    fn begin(&mut self, local: &Arc<LocalContext>, group: u64, to: Option<u64>) {
         let planned = self.moves.get_mut(&group).filter(|it| it.to == to);
         let Some((planned, node)) = planned.zip(local.host.node(GroupId::new(group))) else {
             return;
         };
-        let (Stage::Ready(change) | Stage::Obsolete(change)) = &planned.stage else {
+        let (MoveStage::Ready(change) | MoveStage::Obsolete(change)) = &planned.stage else {
             return;
         };
 
         let change = change.clone();
         let successor = to.filter(|_| planned.hands_over).map(NodeId::new);
-        planned.stage = Stage::Running;
+        planned.stage = MoveStage::Running;
         self.changing.insert(group);
 
         let local = Arc::clone(local);
@@ -344,9 +348,9 @@ fn shares(hosts: &[HostRecord]) -> impl Iterator<Item = (u64, &str, u32)> {
 }
 
 /// Asks host `to` for permits. Repairs come first.
-async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
+async fn request(local: &LocalContext, to: u64, moves: &[&Move]) -> Answer {
     let (running, mut wanted): (Vec<&Move>, _) =
-        moves.iter().partition(|it| it.stage == Stage::Running);
+        moves.iter().partition(|it| it.stage == MoveStage::Running);
     sort_by_key(&mut wanted, |it| !it.claim.is_repair);
     wanted.truncate(WANTED_MAX);
 
@@ -400,13 +404,13 @@ fn next_move(
         learners,
         ..GroupRecord::default()
     };
-    let gap = Gap::of(hosts, &group);
+    let gap = PlacementGap::of(hosts, &group);
     if !gap.has_steps() {
         return None;
     }
 
     let mut planned = Move {
-        stage: Stage::Running,
+        stage: MoveStage::Running,
         to: None,
         claim: Claim {
             group: id,
@@ -437,9 +441,9 @@ fn next_move(
 
         if goal.is_some() && joining.is_some_and(is_unwanted) {
             let abort = MembershipChange::abort().if_unchanged_since(view.membership_at);
-            planned.stage = Stage::Obsolete(abort);
+            planned.stage = MoveStage::Obsolete(abort);
         } else if let Some(step) = repair {
-            planned.stage = Stage::Obsolete(change_of(step, hosts, view)?);
+            planned.stage = MoveStage::Obsolete(change_of(step, hosts, view)?);
             planned.to = step.add;
             planned.claim.is_repair = true;
         } else {
@@ -462,13 +466,13 @@ fn next_move(
         Ok(step) => step,
         Err(reason) => {
             return Some(Move {
-                stage: Stage::Blocked(reason),
+                stage: MoveStage::Blocked(reason),
                 ..planned
             });
         }
     };
 
-    planned.stage = Stage::Ready(change_of(step, hosts, view)?);
+    planned.stage = MoveStage::Ready(change_of(step, hosts, view)?);
     planned.to = step.add;
     planned.claim.is_repair = step.is_repair;
     planned.hands_over = group.replicas.is_some() && step.add == gap.target.first().copied();
@@ -476,7 +480,7 @@ fn next_move(
 }
 
 /// The membership change for a step. `None` if its receiver is not known.
-fn change_of(step: Step, hosts: &[HostRecord], view: &ReplicaView) -> Option<MembershipChange> {
+fn change_of(step: MoveStep, hosts: &[HostRecord], view: &ReplicaView) -> Option<MembershipChange> {
     let membership = view.membership.as_ref()?;
     let mut change = MembershipChange::new().if_unchanged_since(view.membership_at);
     match step.add {

@@ -13,7 +13,7 @@ use raft_core::membership::Peer;
 
 use super::task::{Round, SECOND, Task};
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::Local;
+use crate::cluster::local::LocalContext;
 use crate::cluster::placement::host;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Task for Orphans {
         &all.orphans
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         let view = local.view();
         let is_led = view.leader().is_some();
         let mut groups = Vec::from_iter(view.directory_id().filter(|_| !is_led));
@@ -65,7 +65,7 @@ impl Task for Orphans {
 impl Orphans {
     /// The hosts to ask when there is no current record, as on a retired host. A replica asks only
     /// the first few, so the list is rotated with each pass.
-    fn any_hosts(&self, local: &Local) -> Vec<Peer> {
+    fn any_hosts(&self, local: &LocalContext) -> Vec<Peer> {
         let contacts = local.contacts.lock();
         let members = contacts.hellos.values().filter(|it| it.directory.is_some());
         let mut peers = Vec::from_iter(members.map(|it| peer(it.id, &it.profile.address)));

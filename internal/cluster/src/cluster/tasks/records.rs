@@ -19,14 +19,15 @@ use tokio::time::{Instant, timeout};
 use super::task::{Round, SECOND, Task};
 use crate::api::Problem;
 use crate::cluster::creation::start_replica;
-use crate::cluster::current::Current;
+use crate::cluster::current::CurrentReplica;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::{Local, SLICE};
+use crate::cluster::local::{LocalContext, SLICE};
 use crate::cluster::placement::without;
 use crate::cluster::report::scan;
 use crate::cluster::restore::inheritance;
 use crate::cluster::state::{
-    Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
+    Backlog, Command, DirectoryData, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note,
+    Phase,
 };
 use crate::cluster::verdict::note_report;
 
@@ -42,7 +43,7 @@ pub(super) struct Records {
 
 /// What to do after comparing a batch of replicas with their records.
 #[derive(Default)]
-struct Duties {
+struct Reconciliation {
     commands: Vec<Command>,
     discards: Vec<u64>,
     /// The groups to bootstrap here, because the caller that was creating them seems to be gone.
@@ -54,7 +55,7 @@ impl Task for Records {
         &all.records
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         local.inboxes.records.drain_into(&mut self.backlog);
         if local.view().leader().is_none() {
             return Ok(None);
@@ -113,7 +114,11 @@ impl Task for Records {
 
 impl Records {
     /// Adds every group that this host has, or should have, to the backlog.
-    async fn list_all(&mut self, local: &Local, current: &Current) -> Result<(), Problem> {
+    async fn list_all(
+        &mut self,
+        local: &LocalContext,
+        current: &CurrentReplica,
+    ) -> Result<(), Problem> {
         let groups = &mut self.backlog.groups;
         let mut page = local.layer.catalog(None, SLICE).await?;
         while let Some(last) = page.last().copied() {
@@ -133,8 +138,8 @@ impl Records {
 
     async fn reconcile(
         &mut self,
-        local: &Local,
-        current: &Current,
+        local: &LocalContext,
+        current: &CurrentReplica,
         groups: &[u64],
     ) -> Result<(), Problem> {
         let duties = self.compare(local, current, groups).await?;
@@ -169,14 +174,14 @@ impl Records {
 
     async fn compare(
         &mut self,
-        local: &Local,
-        current: &Current,
+        local: &LocalContext,
+        current: &CurrentReplica,
         groups: &[u64],
-    ) -> Result<Duties, Problem> {
+    ) -> Result<Reconciliation, Problem> {
         let holdings = local.holdings(groups).await?;
         let state = current.copy.read();
 
-        let mut duties = Duties::default();
+        let mut duties = Reconciliation::default();
         for (id, holding) in groups.iter().copied().zip(holdings) {
             let news = news(&state, &holding, local.options.default_replicas());
             duties
@@ -234,7 +239,7 @@ impl Records {
 }
 
 /// The report that this host can make about a group, given its replica or tombstone.
-fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
+fn news(state: &DirectoryData, holding: &Holding, replicas: u8) -> Option<GroupChange> {
     let Holding::Replica(view) = holding else {
         return GroupChange::of_tombstone(holding);
     };
@@ -278,7 +283,7 @@ enum Duty {
 
 /// What the host `own` must do about the difference between a group's record and its own replica,
 /// if anything.
-fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
+fn duty(state: &DirectoryData, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     let entry = state.groups.get(&id)?;
     let is_member = entry.members.contains(own);
 
@@ -326,7 +331,7 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     (entry.notes.get(&own).copied() != note).then_some(Duty::Note(note))
 }
 
-fn is_forgotten_without_leader(state: &State, id: u64, holding: &Holding) -> bool {
+fn is_forgotten_without_leader(state: &DirectoryData, id: u64, holding: &Holding) -> bool {
     let Holding::Replica(view) = holding else {
         return false;
     };
@@ -335,7 +340,7 @@ fn is_forgotten_without_leader(state: &State, id: u64, holding: &Holding) -> boo
 }
 
 /// Whether the replica of a forgotten group waits in vain: its name has a successor, or too few voters are left for a quorum.
-fn is_left_behind(state: &State, entry: &GroupEntry, own: u64, view: &ReplicaView) -> bool {
+fn is_left_behind(state: &DirectoryData, entry: &GroupEntry, own: u64, view: &ReplicaView) -> bool {
     // An operator has brought this replica back, or has recovered it.
     let is_wanted = view.is_revived || view.epoch.get() > entry.members.as_of.epoch;
     if is_wanted || !matches!(view.state, GroupState::Leaderless | GroupState::Stopped) {
@@ -378,7 +383,10 @@ fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
 
 /// During a census: reports the hosts that this one knows, and its copies of former directories.
 /// Those copies are the only trace of groups whose hosts are all lost.
-async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), Problem> {
+async fn tell_former_knowledge(
+    local: &LocalContext,
+    current: &CurrentReplica,
+) -> Result<(), Problem> {
     if current.copy.read().is_complete {
         return Ok(());
     }

@@ -19,9 +19,9 @@ use super::task::{Round, SECOND, Task};
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 use crate::autopilot::Autopilot;
 use crate::cluster::creation::initial_voters;
-use crate::cluster::current::Current;
+use crate::cluster::current::CurrentReplica;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::Local;
+use crate::cluster::local::LocalContext;
 use crate::cluster::placement::{is_removed, is_silent, target, without};
 use crate::cluster::report::scan;
 use crate::cluster::state::{
@@ -59,7 +59,7 @@ impl Task for Roster {
         &all.roster
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         local.inboxes.roster.drain_into(&mut self.backlog);
         if local.view().leader() != Some(local.id) {
             self.backlog = Backlog::default();
@@ -142,7 +142,7 @@ impl Roster {
         }
     }
 
-    fn tell_changes(&mut self, local: &Local, hosts: &[HostRecord]) {
+    fn tell_changes(&mut self, local: &LocalContext, hosts: &[HostRecord]) {
         for host in hosts {
             let news = match host.state {
                 _ if self
@@ -168,8 +168,8 @@ impl Roster {
     /// needed.
     async fn keep_members(
         &self,
-        local: &Local,
-        current: &Current,
+        local: &LocalContext,
+        current: &CurrentReplica,
         view: &ReplicaView,
         hosts: &[HostRecord],
     ) -> bool {
@@ -245,7 +245,7 @@ impl Roster {
         wanted
     }
 
-    fn retirements(&mut self, current: &Current, hosts: &[HostRecord]) -> Vec<Command> {
+    fn retirements(&mut self, current: &CurrentReplica, hosts: &[HostRecord]) -> Vec<Command> {
         let leaving = hosts
             .iter()
             .filter(|it| it.state == HostState::Leaving)
@@ -264,8 +264,8 @@ impl Roster {
 
     async fn end_unfinished(
         &mut self,
-        local: &Local,
-        current: &Current,
+        local: &LocalContext,
+        current: &CurrentReplica,
         hosts: &[HostRecord],
     ) -> Vec<Command> {
         let Backlog {
@@ -336,7 +336,7 @@ fn is_unfinished(entry: &GroupEntry) -> bool {
 }
 
 /// The hosts that should have a replica of the directory, with their addresses.
-fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, String> {
+fn wanted_members(current: &CurrentReplica, hosts: &[HostRecord]) -> BTreeMap<u64, String> {
     let state = current.copy.read();
     let is_wanted = |host: &&HostRecord| {
         let takes_its_address =

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::task::{Round, SECOND, Task};
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::Local;
+use crate::cluster::local::LocalContext;
 
 /// The pause before a snapshot grows by this for each record, so that snapshots take a fixed share
 /// of the time.
@@ -27,7 +27,7 @@ impl Task for Snapshots {
         &all.snapshots
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         let current = local.current().ok();
         let Some(current) = current.filter(|it| it.copy.revision() != self.revision) else {
             return Ok(None);

@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::Problem;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::Local;
+use crate::cluster::local::LocalContext;
 
 /// The result of a round: the delay until the next one, or `None` to wait for a signal.
 pub(super) type Round = Result<Option<Duration>, Problem>;
@@ -21,12 +21,12 @@ pub(super) trait Task: Send + 'static {
     fn inbox(all: &Inboxes) -> &Inbox;
 
     /// After an error, the round is repeated within a second.
-    fn round(&mut self, local: &Arc<Local>) -> impl Future<Output = Round> + Send;
+    fn round(&mut self, local: &Arc<LocalContext>) -> impl Future<Output = Round> + Send;
 }
 
 /// Runs the task until it is dropped. The first round waits for the signal from the first survey of
 /// the host.
-pub(super) async fn run<T: Task>(local: Arc<Local>, mut task: T) {
+pub(super) async fn run<T: Task>(local: Arc<LocalContext>, mut task: T) {
     let signal = &T::inbox(&local.inboxes).signal;
     let mut next = None;
     loop {

@@ -14,7 +14,7 @@ use raft_core::internal::cluster::Holding;
 use super::task::{Round, SECOND, Task};
 use crate::api::Problem;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::{Local, SLICE};
+use crate::cluster::local::{LocalContext, SLICE};
 use crate::cluster::messages::{LostVote, Question};
 use crate::cluster::readmission::is_superseded;
 
@@ -31,7 +31,7 @@ impl Task for Votes {
         &all.votes
     }
 
-    async fn round(&mut self, local: &Arc<Local>) -> Round {
+    async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
         // Check the directory's replica separately, because the host's findings omit it.
         let view = local.view();
         let directory = view.directory.iter().filter(|it| is_superseded(local, it));
@@ -68,7 +68,7 @@ impl Task for Votes {
 
 impl Votes {
     /// The next groups whose replica lacks its vote, and may get it without an operator.
-    async fn next_page(&mut self, local: &Local) -> Result<Vec<u64>, Problem> {
+    async fn next_page(&mut self, local: &LocalContext) -> Result<Vec<u64>, Problem> {
         let mut query = GroupQuery::default();
         query.after = self.after;
         query.limit = SLICE;

@@ -12,14 +12,14 @@ use raft_core::host::{GroupState, LinkState};
 use raft_core::id::{GroupId, LogId};
 use tokio::time::sleep;
 
-use crate::cluster::local::{Local, View};
+use crate::cluster::local::{LocalContext, LocalView};
 use crate::cluster::state::{Backlog, HostEntry};
 
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The cluster-wide state, as opposed to that of single groups. A change here concerns every task.
 #[derive(PartialEq)]
-struct Outline {
+struct ClusterOutline {
     links: BTreeMap<u64, LinkState>,
     directory: Option<GroupId>,
     superseded: Vec<GroupId>,
@@ -29,16 +29,16 @@ struct Outline {
 }
 
 /// Runs until the host has stopped.
-pub(super) async fn run(local: Arc<Local>) {
+pub(super) async fn run(local: Arc<LocalContext>) {
     let signal = &local.options.copies.changed;
     let inboxes = &local.inboxes;
-    let mut last: Option<Outline> = None;
+    let mut last: Option<ClusterOutline> = None;
 
     while let Ok(mut survey) = local.layer.survey(Arc::clone(signal)).await {
         survey
             .internal
             .retain(|it| it.state != GroupState::Deleting);
-        let view = Arc::new(View {
+        let view = Arc::new(LocalView {
             links: survey
                 .links
                 .iter()
@@ -55,7 +55,7 @@ pub(super) async fn run(local: Arc<Local>) {
             .map(|it| std::mem::take(&mut *it.news.lock()))
             .unwrap_or_default();
 
-        let outline = Outline {
+        let outline = ClusterOutline {
             links: view.links.clone(),
             directory: view.directory_id(),
             superseded: view.superseded.clone(),

@@ -24,11 +24,11 @@ use crate::health::tasks::TASK_PANICKED;
 pub(super) struct Network {
     pub(super) began: Instant,
     chance: Chance,
-    state: Mutex<State>,
+    state: Mutex<NetworkState>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct NetworkState {
     pub(super) listeners: BTreeMap<u64, Listener>,
     /// Each from its first host to its second.
     pub(super) cuts: BTreeSet<(u64, u64)>,
@@ -71,7 +71,7 @@ impl Network {
         }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, NetworkState> {
         self.state.lock()
     }
 
@@ -91,7 +91,7 @@ impl Network {
 }
 
 impl Port {
-    fn runs(&self, state: &State) -> bool {
+    fn runs(&self, state: &NetworkState) -> bool {
         state
             .listeners
             .get(&self.id)

@@ -28,11 +28,11 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) struct World {
     pub(super) chance: Arc<Chance>,
     pub(super) network: Arc<Network>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<WorldState>>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct WorldState {
     /// Those that are not gone permanently.
     pub(super) servers: BTreeMap<u64, Server>,
     last_id: u64,
@@ -109,7 +109,7 @@ pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
 }
 
 impl World {
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, WorldState> {
         self.state.lock()
     }
 

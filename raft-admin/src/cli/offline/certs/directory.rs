@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use raft_transport_stream::tls::{TlsError, verify_chain};
 
-use super::files::{New, read_if_exists};
+use super::files::{NewFile, read_if_exists};
 use super::issue::{Authority, Holder};
 use super::pem::{self, Section};
 use crate::cli::failure::{Failure, OrFail};
@@ -70,7 +70,7 @@ impl<'a> Directory<'a> {
     }
 
     /// A new CA, and its files.
-    pub(super) fn create(path: &'a Path) -> Result<(Self, Vec<New>), Failure> {
+    pub(super) fn create(path: &'a Path) -> Result<(Self, Vec<NewFile>), Failure> {
         let now = now();
         let authority = Authority::create(now).or_fail(|| "cannot create the CA".into())?;
         let trusted = vec![authority.certificate.clone()];
@@ -85,7 +85,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Issues a certificate and a key for each holder.
-    pub(super) fn certify(&self, holders: &[Holder], days: u16) -> Result<Vec<New>, Failure> {
+    pub(super) fn certify(&self, holders: &[Holder], days: u16) -> Result<Vec<NewFile>, Failure> {
         if let Some(defect) = self.authority.defect() {
             return Err(Failure::new(format!(
                 "cannot use the CA in {}: {defect}. Provide a different one, or replace it with --rotate-ca",
@@ -103,15 +103,15 @@ impl<'a> Directory<'a> {
                 "nothing was written. If the CA restricts names, issue certificates with its own tools"
                     .into()
             })?;
-            files.push(New::public(path, pem));
-            files.push(New::secret(self.file_of(holder, "key"), key));
+            files.push(NewFile::public(path, pem));
+            files.push(NewFile::secret(self.file_of(holder, "key"), key));
         }
         Ok(files)
     }
 
     /// Issues new certificates, keeping the names in the current ones. The current ones stay valid,
     /// so they are recorded for a later revocation.
-    pub(super) fn renew(&self, holders: &[Holder], days: u16) -> Result<Vec<New>, Failure> {
+    pub(super) fn renew(&self, holders: &[Holder], days: u16) -> Result<Vec<NewFile>, Failure> {
         let mut holders = holders.to_vec();
         let mut replaced = self.sections(REPLACED)?;
         for holder in &mut holders {
@@ -121,7 +121,7 @@ impl<'a> Directory<'a> {
             }
         }
         replaced.retain(|it| it.certificate().is_some_and(|it| it.validity().is_valid()));
-        let record = New::public(self.path.join(REPLACED), pem::join(&replaced));
+        let record = NewFile::public(self.path.join(REPLACED), pem::join(&replaced));
         Ok([record]
             .into_iter()
             .chain(self.certify(&holders, days)?)
@@ -129,7 +129,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Revokes the current and the replaced certificates of each holder.
-    pub(super) fn revoke(&mut self, holders: &[Holder]) -> Result<New, Failure> {
+    pub(super) fn revoke(&mut self, holders: &[Holder]) -> Result<NewFile, Failure> {
         let old = self.old_authority()?;
         let replaced = self.sections(REPLACED)?;
         for holder in holders {
@@ -176,7 +176,7 @@ impl<'a> Directory<'a> {
     ///
     /// Write the files in the returned order, so that the command can be repeated after an
     /// interruption.
-    pub(super) fn rotate(self) -> Result<Vec<New>, Failure> {
+    pub(super) fn rotate(self) -> Result<Vec<NewFile>, Failure> {
         if self.old_authority()?.is_some() {
             return Err(Failure::new(format!(
                 "a rotation is in progress in {}: renew the certificates with --renew, and finish it with --retire-ca",
@@ -193,7 +193,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Removes the CA that a rotation has replaced, unless a certificate in the directory still needs it.
-    pub(super) fn retire(mut self) -> Result<New, Failure> {
+    pub(super) fn retire(mut self) -> Result<NewFile, Failure> {
         if !self.path.join(OLD_KEY).exists() {
             return Err(Failure::new(format!(
                 "no rotation is in progress in {}: begin one with --rotate-ca",
@@ -281,12 +281,12 @@ impl<'a> Directory<'a> {
         self.path.join(format!("{}.{ending}", holder.file))
     }
 
-    fn trusted_file(&self) -> New {
-        New::public(self.path.join(AUTHORITY_PEM), pem::join(&self.trusted))
+    fn trusted_file(&self) -> NewFile {
+        NewFile::public(self.path.join(AUTHORITY_PEM), pem::join(&self.trusted))
     }
 
-    fn key_file(&self, name: &str) -> New {
-        New::secret(self.path.join(name), self.authority.key())
+    fn key_file(&self, name: &str) -> NewFile {
+        NewFile::secret(self.path.join(name), self.authority.key())
     }
 }
 

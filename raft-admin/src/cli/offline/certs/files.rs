@@ -11,13 +11,13 @@ use crate::cli::failure::{Failure, OrFail};
 use crate::cli::private_file;
 
 /// A file to write.
-pub(super) struct New {
+pub(super) struct NewFile {
     pub(super) path: PathBuf,
     text: String,
     is_secret: bool,
 }
 
-impl New {
+impl NewFile {
     /// A file that everyone may read.
     pub(super) fn public(path: PathBuf, text: String) -> Self {
         Self {
@@ -47,37 +47,37 @@ pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, Failure> {
 }
 
 /// Writes all files, or none if one of them exists.
-pub(super) fn write_new(news: &[New]) -> Result<(), Failure> {
-    if let Some(there) = news.iter().find(|new| new.path.exists()) {
+pub(super) fn write_new(files: &[NewFile]) -> Result<(), Failure> {
+    if let Some(there) = files.iter().find(|new| new.path.exists()) {
         return Err(Failure::new(format!(
             "{} already exists, and is not overwritten: remove it, or choose a different directory",
             there.path.display()
         )));
     }
-    news.iter().try_for_each(|new| write(new, &new.path))
+    files.iter().try_for_each(|new| write(new, &new.path))
 }
 
 /// Replaces existing files, keeping their permissions. Each is written under a temporary name and
 /// then renamed, so that a running node never reads a partial file.
-pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
-    let aside = |new: &New| {
+pub(super) fn replace(files: &[NewFile]) -> Result<(), Failure> {
+    let aside = |new: &NewFile| {
         let mut name = new.path.clone().into_os_string();
         name.push(".new");
         PathBuf::from(name)
     };
-    for new in news {
+    for new in files {
         // One may be left from an attempt that was interrupted.
         let _ = fs::remove_file(aside(new));
         write(new, &aside(new))?;
     }
-    for new in news {
+    for new in files {
         let cannot = || format!("cannot replace {}", new.path.display());
         fs::rename(aside(new), &new.path).or_fail(cannot)?;
     }
     Ok(())
 }
 
-fn write(new: &New, path: &Path) -> Result<(), Failure> {
+fn write(new: &NewFile, path: &Path) -> Result<(), Failure> {
     let cannot = || format!("cannot write {}", path.display());
     let file = if new.is_secret {
         private_file::create(path)
@@ -144,7 +144,7 @@ mod tests {
     fn a_new_key_is_private_and_a_replaced_one_keeps_its_readers() {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().join("node-1.key");
-        let renew = || replace(&[New::secret(path.clone(), "key".into())]).unwrap();
+        let renew = || replace(&[NewFile::secret(path.clone(), "key".into())]).unwrap();
         let access = || {
             let found = fs::metadata(&path).unwrap();
             (found.mode() & 0o777, found.uid(), found.gid())

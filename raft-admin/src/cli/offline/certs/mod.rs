@@ -27,7 +27,7 @@ use raft_core::id::{ClusterId, NodeId};
 use raft_transport_stream::tls::{NamePattern, TlsConfig};
 
 use self::directory::{AUTHORITY_KEY, AUTHORITY_PEM, Directory, OLD_KEY};
-use self::files::{New, replace, write_new};
+use self::files::{NewFile, replace, write_new};
 use self::issue::Holder;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::say;
@@ -179,7 +179,7 @@ fn certify(holders: &[Holder], path: &Path, days: u16) -> Result<Vec<PathBuf>, F
     Ok(paths(files))
 }
 
-fn paths(files: Vec<New>) -> Vec<PathBuf> {
+fn paths(files: Vec<NewFile>) -> Vec<PathBuf> {
     files.into_iter().map(|file| file.path).collect()
 }
 

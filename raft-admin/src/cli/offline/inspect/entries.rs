@@ -42,7 +42,7 @@ impl FromStr for Range {
 }
 
 #[derive(Serialize)]
-struct Line {
+struct EntryRow {
     index: u64,
     term: u64,
     /// The group's time in microseconds.
@@ -103,11 +103,11 @@ pub(super) fn say_entries(
     Ok(())
 }
 
-fn line(entry: &Entry, describe: DescribeCommand) -> Line {
+fn line(entry: &Entry, describe: DescribeCommand) -> EntryRow {
     let (kind, what) = match EntryKind::of(entry) {
         EntryKind::Blank => ("blank", String::new()),
         EntryKind::Membership(membership) => ("membership", membership.to_string()),
-        EntryKind::Command(bytes) => ("command", told(bytes, describe)),
+        EntryKind::Command(bytes) => ("command", describe_migration(bytes, describe)),
         EntryKind::Verification(_) => ("verification", "a comparison of the states".to_owned()),
         EntryKind::Restore(_) => ("restoration", "a part of a backup".to_owned()),
         EntryKind::FirstState(_) => (
@@ -116,7 +116,7 @@ fn line(entry: &Entry, describe: DescribeCommand) -> Line {
         ),
         _ => ("unknown", "of a later version".to_owned()),
     };
-    Line {
+    EntryRow {
         index: entry.index().get(),
         term: entry.term().get(),
         time: entry.time().as_micros(),
@@ -127,7 +127,7 @@ fn line(entry: &Entry, describe: DescribeCommand) -> Line {
     }
 }
 
-fn told(payload: &Bytes, describe: DescribeCommand) -> String {
+fn describe_migration(payload: &Bytes, describe: DescribeCommand) -> String {
     let migration_header = Envelope::Preparation(&[]).encode();
     if payload.starts_with(&migration_header) {
         return "a migration of the database".to_owned();
@@ -164,7 +164,10 @@ mod tests {
     #[test]
     fn a_migration_is_not_described_as_a_session() {
         let payload = Envelope::Preparation(b"script").encode();
-        assert_eq!(told(&payload, |_| None), "a migration of the database");
+        assert_eq!(
+            describe_migration(&payload, |_| None),
+            "a migration of the database"
+        );
     }
 
     #[test]

@@ -14,8 +14,8 @@ use raft_core::store::{ReadOnlyHostStore, ReadOnlyStores, StoreError};
 use raft_core::{FormerIncarnations, HardState, Identity};
 use serde::Serialize;
 
-use super::report::{Damage, Link, Report};
-use super::scan::{Bars, kept, look_at_snapshots, scan};
+use super::report::{Corruption, Link, Report};
+use super::scan::{Bars, look_at_snapshots, note_corruption, scan};
 use crate::cli::terminal::{Table, progress, thousands};
 
 #[derive(Debug, Serialize)]
@@ -24,12 +24,13 @@ pub(super) struct HostReport {
     store: &'static str,
     /// `None` if no group records it.
     host: Option<u64>,
-    groups: Vec<Line>,
+    groups: Vec<GroupRow>,
     /// Whether all entries and snapshots were read completely.
     verified: bool,
     /// The file that records a rebuild which may have lost groups without a trace.
     unnamed_loss: Option<PathBuf>,
-    pub(super) damage: Vec<Damage>,
+    #[serde(rename = "damage")]
+    pub(super) corruption: Vec<Corruption>,
 }
 
 /// The fields of a [`HostReport`] together with those of one group's report.
@@ -39,22 +40,22 @@ pub(super) struct WithGroups {
     first: Report,
     unnamed_loss: Option<PathBuf>,
     host: Option<u64>,
-    groups: Vec<Line>,
+    groups: Vec<GroupRow>,
 }
 
 #[derive(Debug, Serialize)]
-struct Line {
+struct GroupRow {
     group: u64,
     label: String,
     /// A [`StoredState`], or `unknown` if the group's record is corrupt.
     state: &'static str,
     corrupt: bool,
     /// `None` for a tombstone, and for a replica that cannot be read.
-    replica: Option<Replica>,
+    replica: Option<ReplicaSummary>,
 }
 
 #[derive(Debug, Serialize)]
-struct Replica {
+struct ReplicaSummary {
     /// Whether a rebuild has emptied the replica, and its repair is not complete.
     lost_data: bool,
     recovery_epoch: Option<u64>,
@@ -78,7 +79,7 @@ impl HostReport {
             groups: Vec::with_capacity(host.catalog().len()),
             verified: verify,
             unnamed_loss: unnamed_loss(&store.directory),
-            damage: host.damage().map(Damage::of).into_iter().collect(),
+            corruption: host.damage().map(Corruption::of).into_iter().collect(),
         };
         let bar = progress("reading groups", host.catalog().len() as u64);
         for (group, record) in bar.wrap_iter(host.catalog().iter()) {
@@ -94,9 +95,12 @@ impl HostReport {
         group: GroupId,
         record: &[u8],
     ) -> Result<(), StoreError> {
-        let mut damage = Vec::new();
+        let mut corruption = Vec::new();
         let mut is_affected = false;
-        let found = kept(StoredGroup::decode(group, record).map(Some), &mut damage)?;
+        let found = note_corruption(
+            StoredGroup::decode(group, record).map(Some),
+            &mut corruption,
+        )?;
         let (node, state) = found.as_ref().map(|it| (it.node, it.state)).unzip();
         self.host = self.host.or(node.flatten().map(NodeId::get));
 
@@ -106,22 +110,23 @@ impl HostReport {
                 is_affected = true;
                 None
             }
-            opened => kept(opened.transpose(), &mut damage)?,
+            opened => note_corruption(opened.transpose(), &mut corruption)?,
         };
-        let replica =
-            stores.map(|stores| Replica::of(&self.directory, stores, self.verified, &mut damage));
+        let replica = stores.map(|stores| {
+            ReplicaSummary::of(&self.directory, stores, self.verified, &mut corruption)
+        });
 
-        self.groups.push(Line {
+        self.groups.push(GroupRow {
             group: group.get(),
             label: found.map(|it| it.label).unwrap_or_default(),
             state: state.map_or("unknown", StoredState::as_str),
             replica: replica.transpose()?,
-            corrupt: is_affected || !damage.is_empty(),
+            corrupt: is_affected || !corruption.is_empty(),
         });
-        damage
+        corruption
             .iter_mut()
             .for_each(|it| it.group = Some(group.get()));
-        self.damage.append(&mut damage);
+        self.corruption.append(&mut corruption);
         Ok(())
     }
 
@@ -134,7 +139,7 @@ impl HostReport {
 
 impl WithGroups {
     pub(super) fn new(mut first: Report, all: HostReport) -> Self {
-        first.damage = all.damage;
+        first.corruption = all.corruption;
         Self {
             first,
             unnamed_loss: all.unnamed_loss,
@@ -144,26 +149,31 @@ impl WithGroups {
     }
 }
 
-impl Replica {
+impl ReplicaSummary {
     fn of(
         directory: &Path,
         mut stores: ReadOnlyStores,
         verify: bool,
-        damage: &mut Vec<Damage>,
+        corruption: &mut Vec<Corruption>,
     ) -> Result<Self, StoreError> {
         let hidden: Bars = |_, _| ProgressBar::hidden();
-        let identity = kept(stores.record::<Identity>(), damage)?;
-        let vote = kept(stores.record::<HardState>(), damage)?;
-        let former = kept(stores.record::<FormerIncarnations>(), damage)?;
-        let snapshots = look_at_snapshots(&stores, verify, hidden, damage)?;
+        let identity = note_corruption(stores.record::<Identity>(), corruption)?;
+        let vote = note_corruption(stores.record::<HardState>(), corruption)?;
+        let former = note_corruption(stores.record::<FormerIncarnations>(), corruption)?;
+        let snapshots = look_at_snapshots(&stores, verify, hidden, corruption)?;
         if verify {
-            scan(&mut stores, hidden, damage)?;
+            scan(&mut stores, hidden, corruption)?;
         }
         let bounds = stores.bounds();
         let purged = bounds.purged.id.index;
         let snapshot = snapshots.into_iter().next();
         let snapshot = snapshot.map(|it| it.last);
-        check_snapshot_reaches(directory, &bounds.purged.into(), snapshot.as_ref(), damage);
+        check_snapshot_reaches(
+            directory,
+            &bounds.purged.into(),
+            snapshot.as_ref(),
+            corruption,
+        );
         Ok(Self {
             lost_data: former.is_some_and(|it| it.is_rebuilding()),
             recovery_epoch: identity.map(|it| it.epoch.get()),
@@ -181,24 +191,24 @@ pub(super) fn check_snapshot_reaches(
     directory: &Path,
     purged: &Link,
     newest: Option<&Link>,
-    damage: &mut Vec<Damage>,
+    corruption: &mut Vec<Corruption>,
 ) {
     if Remains::is_set_aside(directory) {
         return; // The rebuilt store has kept the intact snapshots.
     }
-    if newest.map_or(0, Link::index) < purged.index() && damage.is_empty() {
+    if newest.map_or(0, Link::index) < purged.index() && corruption.is_empty() {
         let detail = format!(
             "none reaches entry {}, after which the log begins",
             purged.index()
         );
-        damage.push(Damage::new("the store", "its snapshots".into(), detail));
+        corruption.push(Corruption::new("the store", "its snapshots".into(), detail));
     }
 }
 
 impl fmt::Display for HostReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let or_none = |number: Option<u64>| number.map_or("none".to_owned(), |it| it.to_string());
-        let count = |counts: fn(&Line) -> bool| {
+        let count = |counts: fn(&GroupRow) -> bool| {
             thousands(self.groups.iter().filter(|it| counts(it)).count() as u64)
         };
 
@@ -260,11 +270,11 @@ impl fmt::Display for HostReport {
                 note.display()
             )?;
         }
-        for damage in &self.damage {
-            writeln!(f, "\n{damage}")?;
+        for corruption in &self.corruption {
+            writeln!(f, "\n{corruption}")?;
         }
 
-        match (self.damage.is_empty(), self.verified) {
+        match (self.corruption.is_empty(), self.verified) {
             (true, true) => write!(f, "\neverything was read, and every checksum matches"),
             (true, false) => write!(
                 f,

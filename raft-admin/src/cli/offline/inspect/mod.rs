@@ -21,8 +21,8 @@ use raft_core::{HardState, Identity};
 
 use self::entries::{DescribeCommand, Range, say_entries};
 use self::groups::{HostReport, WithGroups, check_snapshot_reaches};
-use self::report::{Damage, Report, Whose};
-use self::scan::{kept, look_at_snapshots, scan};
+use self::report::{Corruption, Owner, Report};
+use self::scan::{look_at_snapshots, note_corruption, scan};
 use super::{find_group, hosted};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
@@ -98,10 +98,10 @@ pub(super) fn run(
     }
 
     let group = lone_group(options)?;
-    let mut damage = Vec::new();
+    let mut corruption = Vec::new();
     let mut stores = match store.open_group_read_only(GroupId::new(group)) {
         Err(OpenError::Store { source, .. }) if source.is_damage() && group == 0 => {
-            damage.push(Damage::of(&source));
+            corruption.push(Corruption::of(&source));
             let remains = store.salvage().or_fail(|| source.to_string())?;
             remains.into_stores().or_fail(|| source.to_string())?
         }
@@ -111,14 +111,14 @@ pub(super) fn run(
         return say_entries(&mut stores, range, describe, options.json);
     }
 
-    let report = look(options, Some(&store), &mut stores, damage)?;
+    let report = look(options, Some(&store), &mut stores, corruption)?;
     if options.json {
         say_json(&report)?;
     } else {
         say_text(&report);
     }
 
-    match report.damage.len() {
+    match report.corruption.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
             "corrupt places: {count}; keep the directory, and do not start the node on it. If no member has an \
@@ -165,7 +165,7 @@ fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(
         options,
         None,
         &mut stores,
-        loss.iter().map(Damage::of).collect(),
+        loss.iter().map(Corruption::of).collect(),
     )?;
     report.label = Some(copy.label);
 
@@ -175,7 +175,7 @@ fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(
         say_text(&report);
     }
 
-    match report.damage.len() {
+    match report.corruption.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
             "corrupt places: {count}; prefer the replica or the copy of a different host"
@@ -198,12 +198,17 @@ fn inspect_host(
 
     let one = || {
         let found = hosted::find_replica(&host, group)?;
-        let mut damage = host.damage().map(Damage::of).into_iter().collect();
-        let mut stores = what_is_left(store, &host, group, &mut damage)?;
-        let mut report = look(options, Some(store), &mut stores, damage)?;
+        let mut corruption = host.damage().map(Corruption::of).into_iter().collect();
+        let mut stores = what_is_left(store, &host, group, &mut corruption)?;
+        let mut report = look(options, Some(store), &mut stores, corruption)?;
         report.label = Some(found.label);
         let newest = report.snapshots.first().map(|it| &it.last);
-        check_snapshot_reaches(&store.directory, &report.purged, newest, &mut report.damage);
+        check_snapshot_reaches(
+            &store.directory,
+            &report.purged,
+            newest,
+            &mut report.corruption,
+        );
         Ok::<_, Failure>(report)
     };
 
@@ -214,11 +219,11 @@ fn inspect_host(
         } else {
             say_text(&report);
         }
-        report.damage.len()
+        report.corruption.len()
     } else {
         let all = HostReport::of(store, &host, options.verify);
         let all = all.or_fail(|| format!("cannot inspect {}", store.directory.display()))?;
-        let count = all.damage.len();
+        let count = all.corruption.len();
         let first = all.has_intact_replica(group).then(one).transpose()?;
         match (options.json, first) {
             (true, Some(first)) => say_json(&WithGroups::new(first, all))?,
@@ -254,11 +259,11 @@ fn what_is_left(
     store: &StoreConfig,
     host: &ReadOnlyHostStore,
     group: GroupId,
-    damage: &mut Vec<Damage>,
+    corruption: &mut Vec<Corruption>,
 ) -> Result<ReadOnlyStores, Failure> {
     let stores = match host.open(group) {
         Err(error) if error.is_damage() => {
-            damage.push(Damage::of(&error));
+            corruption.push(Corruption::of(&error));
             Remains::read_group(&store.directory, host, group).and_then(Remains::into_stores)
         }
         opened => opened,
@@ -271,44 +276,46 @@ fn look(
     options: &InspectOptions,
     store: Option<&StoreConfig>,
     stores: &mut ReadOnlyStores,
-    mut damage: Vec<Damage>,
+    mut corruption: Vec<Corruption>,
 ) -> Result<Report, Failure> {
     let cannot = || format!("cannot inspect {}", options.directory.display());
     // A corrupt record must not hide the others.
-    let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
-    let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;
-    let moved = kept(stores.record::<MigrationMarker>(), &mut damage).or_fail(cannot)?;
+    let identity = note_corruption(stores.record::<Identity>(), &mut corruption).or_fail(cannot)?;
+    let vote = note_corruption(stores.record::<HardState>(), &mut corruption).or_fail(cannot)?;
+    let moved =
+        note_corruption(stores.record::<MigrationMarker>(), &mut corruption).or_fail(cannot)?;
     let snapshots =
-        look_at_snapshots(stores, options.verify, progress, &mut damage).or_fail(cannot)?;
+        look_at_snapshots(stores, options.verify, progress, &mut corruption).or_fail(cannot)?;
 
-    let floor = options.directory.join("floor");
+    let watermark = options.directory.join("floor");
     // The watermark of a host says nothing about one group.
-    let floor = if floor.exists() && store.is_some_and(|it| !it.is_of_host()) {
-        kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?
+    let watermark = if watermark.exists() && store.is_some_and(|it| !it.is_of_host()) {
+        note_corruption(WatermarkRecord::read(&watermark).map(Some), &mut corruption)
+            .or_fail(cannot)?
     } else {
         None
     };
 
     let bounds = stores.bounds();
-    let scan = scan(stores, progress, &mut damage).or_fail(cannot)?;
+    let scan = scan(stores, progress, &mut corruption).or_fail(cannot)?;
     let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
 
     Ok(Report {
         directory: options.directory.clone(),
         store: store.map_or("copy", |it| it.name().as_str()),
         label: None,
-        whose: identity.map(Whose::of),
+        whose: identity.map(Owner::of),
         term: vote.map(|vote| vote.term.get()),
         vote: vote.and_then(|vote| vote.vote).map(NodeId::get),
-        moved: moved.map(|moved| report::told(&moved)),
+        moved: moved.map(|moved| report::describe_migration(&moved)),
         purged: bounds.purged.into(),
         last: bounds.last.into(),
-        floor: floor.map(Into::into),
+        watermark: watermark.map(Into::into),
         counts: scan.counts,
         terms: scan.terms,
         membership: scan.membership.or(newest),
         snapshots,
         verified: options.verify,
-        damage,
+        corruption,
     })
 }

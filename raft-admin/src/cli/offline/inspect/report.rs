@@ -21,7 +21,7 @@ pub(super) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) label: Option<String>,
     /// `None` if no node was ever started on these stores, or if the record is corrupt.
-    pub(super) whose: Option<Whose>,
+    pub(super) whose: Option<Owner>,
     pub(super) term: Option<u64>,
     pub(super) vote: Option<u64>,
     /// The place that the data was moved to, if it was moved.
@@ -29,7 +29,8 @@ pub(super) struct Report {
     /// The last purged entry.
     pub(super) purged: Link,
     pub(super) last: Link,
-    pub(super) floor: Option<Floor>,
+    #[serde(rename = "floor")]
+    pub(super) watermark: Option<Watermark>,
     pub(super) counts: Counts,
     pub(super) terms: Vec<TermRange>,
     /// The newest membership, of the log or of the newest snapshot.
@@ -38,11 +39,12 @@ pub(super) struct Report {
     pub(super) snapshots: Vec<SnapshotReport>,
     /// Whether the snapshots were read completely.
     pub(super) verified: bool,
-    pub(super) damage: Vec<Damage>,
+    #[serde(rename = "damage")]
+    pub(super) corruption: Vec<Corruption>,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Whose {
+pub(super) struct Owner {
     cluster: String,
     group: u64,
     node: u64,
@@ -59,7 +61,7 @@ pub(super) struct Link {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Floor {
+pub(super) struct Watermark {
     commits: u64,
     last: Link,
 }
@@ -111,7 +113,7 @@ pub(super) struct SnapshotReport {
 
 /// A corrupt record or snapshot.
 #[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Damage {
+pub(super) struct Corruption {
     place: String,
     what: String,
     detail: String,
@@ -120,7 +122,7 @@ pub(super) struct Damage {
     pub(super) group: Option<u64>,
 }
 
-impl Whose {
+impl Owner {
     pub(super) fn of(identity: Identity) -> Self {
         Self {
             cluster: identity.cluster.to_string(),
@@ -148,7 +150,7 @@ impl From<ChainLink> for Link {
     }
 }
 
-impl From<WatermarkRecord> for Floor {
+impl From<WatermarkRecord> for Watermark {
     fn from(mark: WatermarkRecord) -> Self {
         Self {
             commits: mark.commits,
@@ -174,7 +176,7 @@ impl Members {
     }
 }
 
-impl Damage {
+impl Corruption {
     pub(super) fn new(place: &str, what: String, detail: String) -> Self {
         Self {
             place: place.to_owned(),
@@ -197,7 +199,7 @@ impl Damage {
 }
 
 /// Describes a migration of the data to or from this directory.
-pub(super) fn told(moved: &MigrationMarker) -> String {
+pub(super) fn describe_migration(moved: &MigrationMarker) -> String {
     match moved {
         MigrationMarker::Arriving { from, .. } => {
             format!("an unfinished copy of {from}: no node starts here")
@@ -218,7 +220,7 @@ impl fmt::Display for Link {
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("CORRUPT: ")?;
         if let Some(group) = self.group {
@@ -258,11 +260,11 @@ impl fmt::Display for Report {
         table.row(["vote", &or_none(self.vote)]);
         table.row(["purged through", &self.purged.to_string()]);
         table.row(["last entry", &self.last.to_string()]);
-        if let Some(floor) = &self.floor {
+        if let Some(watermark) = &self.watermark {
             let text = format!(
                 "{} commits, through entry {}",
-                thousands(floor.commits),
-                floor.last
+                thousands(watermark.commits),
+                watermark.last
             );
             table.row(["watermark", &text]);
         }
@@ -349,10 +351,10 @@ impl Report {
     }
 
     fn fmt_damage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for damage in &self.damage {
-            writeln!(f, "\n{damage}")?;
+        for corruption in &self.corruption {
+            writeln!(f, "\n{corruption}")?;
         }
-        match (self.damage.is_empty(), self.verified) {
+        match (self.corruption.is_empty(), self.verified) {
             (true, true) => write!(f, "\neverything was read, and every checksum matches"),
             (true, false) => write!(
                 f,

@@ -10,7 +10,7 @@ use raft_core::internal::cluster::EntryKind;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{ReadOnlyStores, StoreError};
 
-use super::report::{Counts, Damage, Members, SnapshotReport, TermRange};
+use super::report::{Corruption, Counts, Members, SnapshotReport, TermRange};
 
 /// Makes a progress bar with this message and this number of steps.
 pub(super) type Bars = fn(&'static str, u64) -> ProgressBar;
@@ -28,7 +28,7 @@ pub(super) struct Scan {
 pub(super) fn scan(
     stores: &mut ReadOnlyStores,
     progress: Bars,
-    damage: &mut Vec<Damage>,
+    corruption: &mut Vec<Corruption>,
 ) -> Result<Scan, StoreError> {
     let bounds = stores.bounds();
     let mut scan = Scan::default();
@@ -46,7 +46,7 @@ pub(super) fn scan(
         match stores.read(range.start..end, BATCH_BYTES) {
             Ok(entries) if !entries.is_empty() => {
                 for entry in entries {
-                    last = Some(scan.see(&entry, last, damage));
+                    last = Some(scan.see(&entry, last, corruption));
                     range.start = range.start.next();
                     bar.inc(1);
                 }
@@ -59,13 +59,13 @@ pub(super) fn scan(
             failed => {
                 let what = format!("entry {}", range.start);
                 let found = match failed {
-                    Err(error @ StoreError::Damaged { .. }) => Damage::of(&error),
-                    Err(error) => Damage::new(LOG, what, error.to_string()),
-                    Ok(_) => Damage::new(LOG, what, "it is not there".into()),
+                    Err(error @ StoreError::Damaged { .. }) => Corruption::of(&error),
+                    Err(error) => Corruption::new(LOG, what, error.to_string()),
+                    Ok(_) => Corruption::new(LOG, what, "it is not there".into()),
                 };
                 // The error of each entry in a gap names the whole gap.
-                if damage.last() != Some(&found) {
-                    damage.push(found);
+                if corruption.last() != Some(&found) {
+                    corruption.push(found);
                 }
                 // The chain is broken here, so the next entry is verified by itself.
                 last = None;
@@ -79,7 +79,7 @@ pub(super) fn scan(
 
     if last.is_some_and(|last| last != bounds.last) {
         let detail = "a different entry is stored there".into();
-        damage.push(Damage::new(
+        corruption.push(Corruption::new(
             LOG,
             format!("its end, {}", bounds.last),
             detail,
@@ -93,11 +93,15 @@ impl Scan {
         &mut self,
         entry: &Entry,
         last: Option<ChainLink>,
-        damage: &mut Vec<Damage>,
+        corruption: &mut Vec<Corruption>,
     ) -> ChainLink {
         if let Some(last) = last.filter(|last| !entry.follows(*last)) {
             let detail = format!("it does not follow {last}");
-            damage.push(Damage::new(LOG, format!("entry {}", entry.id()), detail));
+            corruption.push(Corruption::new(
+                LOG,
+                format!("entry {}", entry.id()),
+                detail,
+            ));
         }
 
         let bytes = entry.record_bytes() as u64;
@@ -142,13 +146,13 @@ fn is_about_entry(error: &StoreError) -> bool {
 
 /// Moves a corruption error into the list, so that the caller can continue. Returns any other
 /// error.
-pub(super) fn kept<T>(
+pub(super) fn note_corruption<T>(
     read: Result<Option<T>, StoreError>,
-    damage: &mut Vec<Damage>,
+    corruption: &mut Vec<Corruption>,
 ) -> Result<Option<T>, StoreError> {
     match read {
         Err(error) if error.is_damage() => {
-            damage.push(Damage::of(&error));
+            corruption.push(Corruption::of(&error));
             Ok(None)
         }
         read => read,
@@ -160,14 +164,14 @@ pub(super) fn look_at_snapshots(
     stores: &ReadOnlyStores,
     verify: bool,
     progress: Bars,
-    damage: &mut Vec<Damage>,
+    corruption: &mut Vec<Corruption>,
 ) -> Result<Vec<SnapshotReport>, StoreError> {
-    damage.extend(stores.damaged_snapshots()?.iter().map(Damage::of));
+    corruption.extend(stores.damaged_snapshots()?.iter().map(Corruption::of));
     let list = stores.snapshots()?;
     if verify {
         let bar = progress("reading snapshots", list.iter().map(|meta| meta.size).sum());
         for meta in &list {
-            damage.extend(read(stores, meta, &bar)?);
+            corruption.extend(read(stores, meta, &bar)?);
         }
         bar.finish_and_clear();
     }
@@ -188,10 +192,10 @@ fn read(
     stores: &ReadOnlyStores,
     meta: &SnapshotMeta,
     bar: &ProgressBar,
-) -> Result<Option<Damage>, StoreError> {
+) -> Result<Option<Corruption>, StoreError> {
     let data = match stores.open_snapshot(meta.id()) {
         Ok((_, data)) => data,
-        Err(error) if error.is_damage() => return Ok(Some(Damage::of(&error))),
+        Err(error) if error.is_damage() => return Ok(Some(Corruption::of(&error))),
         Err(error) => return Err(error),
     };
     let mut data = BufReader::with_capacity(PIECE_BYTES, bar.wrap_read(data));
@@ -199,8 +203,8 @@ fn read(
         Ok(_) => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             Ok(Some(match error.downcast::<StoreError>() {
-                Ok(named) => Damage::of(&named),
-                Err(error) => Damage::new("snapshots", meta.to_string(), error.to_string()),
+                Ok(named) => Corruption::of(&named),
+                Err(error) => Corruption::new("snapshots", meta.to_string(), error.to_string()),
             }))
         }
         Err(error) => Err(StoreError::io("snapshots", "read")(error)),

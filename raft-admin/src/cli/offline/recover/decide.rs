@@ -12,7 +12,7 @@ use raft_core::internal::cluster::is_as_recent;
 use raft_core::membership::{Membership, MembershipError};
 use raft_core::recover::{Found, RecoveryPlan};
 
-use super::survey::{Intact, State};
+use super::survey::{Intact, ReplicaState};
 use crate::erased::{IntoTree as _, sort_by_key};
 
 const ONE_BY_ONE: &str = "compare the replicas with `inspect --group`, and use `recover --group`";
@@ -20,9 +20,16 @@ const ONE_BY_ONE: &str = "compare the replicas with `inspect --group`, and use `
 /// The plan for a group with these replicas. `None` if it needs no recovery. The error says why an operator must decide.
 ///
 /// The plan's membership lacks the group's bootstrap id, which the recovered replica adds.
-pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<RecoveryPlan>, String> {
-    let is_destroyed = replicas.values().any(|it| matches!(it, State::Destroyed));
-    if replicas.values().all(|it| matches!(it, State::Destroyed)) {
+pub(super) fn decide(
+    replicas: &BTreeMap<NodeId, &ReplicaState>,
+) -> Result<Option<RecoveryPlan>, String> {
+    let is_destroyed = replicas
+        .values()
+        .any(|it| matches!(it, ReplicaState::Destroyed));
+    if replicas
+        .values()
+        .all(|it| matches!(it, ReplicaState::Destroyed))
+    {
         return Ok(None);
     }
 
@@ -69,7 +76,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
         );
     }
     for (host, state) in replicas {
-        if let State::Unusable(reason) = state {
+        if let ReplicaState::Unusable(reason) = state {
             return Err(format!(
                 "the replica on host {host} cannot be used ({reason}): use `recover --group` with --from"
             ));
@@ -230,13 +237,13 @@ mod tests {
     }
 
     /// The decision in words. Host 9 has the state `other`.
-    fn decided(replicas: &[Found], other: &State) -> String {
+    fn decided(replicas: &[Found], other: &ReplicaState) -> String {
         let state = |found: &Found| {
             let next_epoch = RecoveryEpoch::new(100 + found.identity.node.get());
             let found = found.clone();
             (
                 found.identity.node,
-                State::Intact(Box::new(Intact { found, next_epoch })),
+                ReplicaState::Intact(Box::new(Intact { found, next_epoch })),
             )
         };
         let states: Vec<_> = replicas.iter().map(state).collect();
@@ -262,7 +269,7 @@ mod tests {
             replica(6, &[5, 6], 3),
         ];
         assert_eq!(
-            decided(&replicas, &State::Empty),
+            decided(&replicas, &ReplicaState::Empty),
             "host 2, voters 1,2, epoch 106"
         );
     }
@@ -275,7 +282,7 @@ mod tests {
             replica(4, &[3, 4, 5], 2),
         ];
         assert_eq!(
-            decided(&replicas, &State::Unusable("rot".into())),
+            decided(&replicas, &ReplicaState::Unusable("rot".into())),
             "nothing"
         );
     }
@@ -285,7 +292,7 @@ mod tests {
         let mut replicas = [replica(1, THREE, 9), replica(2, THREE, 8)];
         replicas[1].identity.incarnation = Incarnation::new(2);
         assert_eq!(
-            decided(&replicas, &State::Empty),
+            decided(&replicas, &ReplicaState::Empty),
             "host 1, voters 1,2, epoch 102"
         );
     }
@@ -296,12 +303,12 @@ mod tests {
         replicas[0].identity.epoch = RecoveryEpoch::new(50);
         replicas[0].last.id.term = Term::new(50);
         assert_eq!(
-            decided(&replicas, &State::Empty),
+            decided(&replicas, &ReplicaState::Empty),
             "host 1, voters 1,2, epoch 50"
         );
         replicas[1].identity.epoch = RecoveryEpoch::new(60);
         assert_eq!(
-            decided(&replicas, &State::Empty),
+            decided(&replicas, &ReplicaState::Empty),
             "host 1, voters 1,2, epoch 102"
         );
     }
@@ -316,7 +323,7 @@ mod tests {
         replicas[2].identity.epoch = RecoveryEpoch::new(50);
         replicas[2].last.id.term = Term::new(51);
         assert_eq!(
-            decided(&replicas, &State::Empty),
+            decided(&replicas, &ReplicaState::Empty),
             "host 3, voters 3, epoch 103"
         );
     }
@@ -324,10 +331,13 @@ mod tests {
     #[test]
     fn doubtful_data_is_left_to_the_operator() {
         let alone = [replica(1, THREE, 9)];
-        assert!(decided(&alone, &State::Unusable("rot".into())).contains("host 9 cannot be used"));
-        assert!(decided(&alone, &State::Destroyed).contains("being destroyed"));
-        assert!(decided(&[replica(4, THREE, 9)], &State::Empty).contains("not a member"));
-        assert!(decided(&[], &State::Empty).contains("restore a backup"));
-        assert_eq!(decided(&[], &State::Destroyed), "nothing");
+        assert!(
+            decided(&alone, &ReplicaState::Unusable("rot".into()))
+                .contains("host 9 cannot be used")
+        );
+        assert!(decided(&alone, &ReplicaState::Destroyed).contains("being destroyed"));
+        assert!(decided(&[replica(4, THREE, 9)], &ReplicaState::Empty).contains("not a member"));
+        assert!(decided(&[], &ReplicaState::Empty).contains("restore a backup"));
+        assert_eq!(decided(&[], &ReplicaState::Destroyed), "nothing");
     }
 }

@@ -68,11 +68,11 @@ pub(super) struct Recovery<'a> {
 /// This host's part in the recovery of one group.
 struct Job {
     plan: RecoveryPlan,
-    part: Part,
+    part: RecoveryRole,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum RecoveryRole {
     /// The group continues with this replica's data.
     Force,
     Follow,
@@ -255,13 +255,13 @@ fn job_for(
     let now = own.found(group).ok_or_else(outdated)?;
     let leads = plan.found.identity.node == own.host;
     let part = if now.identity.epoch == plan.epoch && (!leads || has_entry_of_its_epoch(now)) {
-        Part::Record
+        RecoveryRole::Record
     } else if surveyed.is_none_or(|it| it.last != now.last) {
         return Err(outdated());
     } else if leads {
-        Part::Force
+        RecoveryRole::Force
     } else {
-        Part::Follow
+        RecoveryRole::Follow
     };
     Ok(Some(Job { plan, part }))
 }
@@ -290,8 +290,8 @@ impl Job {
 
     fn preview(&self) -> Outcome {
         match self.part {
-            Part::Record => Outcome::Already,
-            Part::Force | Part::Follow => Outcome::Planned(format!(
+            RecoveryRole::Record => Outcome::Already,
+            RecoveryRole::Force | RecoveryRole::Follow => Outcome::Planned(format!(
                 "would continue with the data of host {}, and {}",
                 self.plan.found.identity.node, self.plan.membership
             )),
@@ -306,15 +306,15 @@ impl Job {
         let group = self.group();
         let mut stores = staged(host.open(group)?);
         match self.part {
-            Part::Force => {
+            RecoveryRole::Force => {
                 let plan = RecoveryPlan {
                     membership: recover::plan(&stores, self.plan.membership.clone())?.membership,
                     ..self.plan.clone()
                 };
                 recover::force_membership(&mut stores, &plan)?;
             }
-            Part::Follow => recover::follow(&mut stores, &self.plan)?,
-            Part::Record => {}
+            RecoveryRole::Follow => recover::follow(&mut stores, &self.plan)?,
+            RecoveryRole::Record => {}
         }
         stores.log.stage()?;
         if let Some(old) = catalog.get(&group)
@@ -323,8 +323,8 @@ impl Job {
             host.put(group, &record)?;
         }
         Ok(match self.part {
-            Part::Force | Part::Follow => Outcome::Done,
-            Part::Record => Outcome::Already,
+            RecoveryRole::Force | RecoveryRole::Follow => Outcome::Done,
+            RecoveryRole::Record => Outcome::Already,
         })
     }
 }

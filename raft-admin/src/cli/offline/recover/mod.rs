@@ -172,7 +172,7 @@ pub(super) fn run(options: &RecoverOptions, settings: &StoreSettings) -> Result<
     }
 
     print(&preview, joined.as_ref(), options.json)?;
-    told(options.json, DRY_RUN)
+    say_unless_json(options.json, DRY_RUN)
 }
 
 /// Plans the recovery without changing anything. It uses the `joined` log if there is one, and
@@ -186,7 +186,7 @@ fn preview(
     let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
     let mut stores = match joined {
         Some(joined) => {
-            told(options.json, joined.to_string().trim_end())?;
+            say_unless_json(options.json, joined.to_string().trim_end())?;
             new_disks.extend(joined.new_disks());
             joined.preview().or_fail(cannot_recover)?
         }
@@ -270,7 +270,7 @@ fn carry_out(
     let name = format!("recovery-{}.json", plan.epoch);
     let file = force(options, &mut stores, &plan, &name)?;
     print(&plan, joined.as_ref(), options.json)?;
-    told(options.json, &next_steps(&plan, &file, store))
+    say_unless_json(options.json, &next_steps(&plan, &file, store))
 }
 
 /// Carries out a plan, and returns the path of its file. By default the file goes beside the data
@@ -358,7 +358,7 @@ fn follow_plan(
     };
     let mut stores = stores.map_err(|error| Failure::of(&error))?;
     let node = options.node.map(NodeId::new);
-    told(false, &follow_or_join(&mut stores, plan, node)?)
+    say_unless_json(false, &follow_or_join(&mut stores, plan, node)?)
 }
 
 fn would_follow(plan: &RecoveryPlan) -> Result<(), Failure> {
@@ -368,7 +368,7 @@ fn would_follow(plan: &RecoveryPlan) -> Result<(), Failure> {
         "this node would follow node {first} into recovery epoch {epoch}. Nothing was changed: repeat \
          with --yes to do it"
     );
-    told(false, &words)
+    say_unless_json(false, &words)
 }
 
 /// Makes the stores follow a recovery plan, and returns the success message. Empty stores join the
@@ -419,7 +419,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
 }
 
 /// Prints a message, unless the output is JSON.
-fn told(json: bool, words: &str) -> Result<(), Failure> {
+fn say_unless_json(json: bool, words: &str) -> Result<(), Failure> {
     if !json {
         say_text(&words);
     }

@@ -11,7 +11,7 @@ use super::next_steps::next_steps_on_hosts;
 use super::resume::{resume, undo};
 use super::{
     DRY_RUN, RecoverOptions, cannot_recover, check_complete, follow_or_join, force, membership,
-    not_recovered, preview, print, read, told, would_follow,
+    not_recovered, preview, print, read, say_unless_json, would_follow,
 };
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::offline::hosted_salvage::Survivor;
@@ -42,7 +42,7 @@ pub(super) fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(
         let mut replica = survivor.open()?;
         let words = follow_or_join(&mut replica.stores, plan, survivor.node())?;
         replica.record_epoch().or_fail(not_recovered)?;
-        return told(false, &words);
+        return say_unless_json(false, &words);
     }
 
     let membership = options.membership.as_deref().map(membership).transpose()?;
@@ -67,7 +67,7 @@ pub(super) fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(
 
     if !options.yes {
         print(&preview, joined.as_ref(), options.json)?;
-        return told(options.json, DRY_RUN);
+        return say_unless_json(options.json, DRY_RUN);
     }
 
     preview
@@ -97,7 +97,7 @@ pub(super) fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(
     recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
 
     print(&plan, joined.as_ref(), options.json)?;
-    told(
+    say_unless_json(
         options.json,
         &next_steps_on_hosts(&plan, &survivor.name(), &file, store),
     )

@@ -5,7 +5,7 @@ use raft_core::id::LogIndex;
 use raft_core::recover::undo_restore;
 use raft_core::store::{ProtectiveStop, Stores};
 
-use super::{RecoverOptions, name, told};
+use super::{RecoverOptions, name, say_unless_json};
 use crate::cli::failure::{Failure, OrFail};
 
 /// `--resume`: allows a node that has stopped to protect its data to start again.
@@ -15,7 +15,7 @@ pub(super) fn resume(
 ) -> Result<(), Failure> {
     if !options.yes {
         let words = "the node would start again as it is: repeat with --yes to allow it";
-        return told(false, words);
+        return say_unless_json(false, words);
     }
     let mut stores = open()?;
     let own = name(&stores);
@@ -26,7 +26,7 @@ pub(super) fn resume(
         ),
         None => format!("{own} had not stopped to protect its data: nothing was changed"),
     };
-    told(false, &words)
+    say_unless_json(false, &words)
 }
 
 /// `--undo-restore`: takes a member back to the state before the restore that ended with the entry
@@ -41,7 +41,7 @@ pub(super) fn undo(
             "entry {end} and all later ones would be removed, if it ends a restore. That is safe only if no member has \
              loaded the backup. Nothing was changed: repeat with --yes to do it"
         );
-        return told(false, &words);
+        return say_unless_json(false, &words);
     }
     let mut stores = open()?;
     let own = name(&stores);
@@ -51,5 +51,5 @@ pub(super) fn undo(
         "done: the log of {own} ends before entry {end} (entries removed: {removed}). Next: do the same on every other \
          member. Only then run this command on each with --resume in place of --undo-restore, and start them"
     );
-    told(false, &words)
+    say_unless_json(false, &words)
 }

@@ -30,12 +30,12 @@ pub(super) struct Survey {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Surveyed {
     pub(super) label: String,
-    pub(super) state: State,
+    pub(super) state: ReplicaState,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum State {
+pub(super) enum ReplicaState {
     Intact(Box<Intact>),
     /// The replica has not received the group's data yet.
     Empty,
@@ -81,13 +81,13 @@ impl Survey {
         let mut groups = BTreeMap::new();
         for (group, record, is_record_lost) in bar.wrap_iter(records.into_iter()) {
             let state = match record.state {
-                _ if is_record_lost => State::Unusable("its record is lost".into()),
+                _ if is_record_lost => ReplicaState::Unusable("its record is lost".into()),
                 StoredState::Replica => match examine(&stored, group, host) {
                     Ok(state) => state,
-                    Err(RecoverError::Empty | RecoverError::NoMembership(_)) => State::Empty,
-                    Err(error) => State::Unusable(error.to_string()),
+                    Err(RecoverError::Empty | RecoverError::NoMembership(_)) => ReplicaState::Empty,
+                    Err(error) => ReplicaState::Unusable(error.to_string()),
                 },
-                StoredState::Destroyed => State::Destroyed,
+                StoredState::Destroyed => ReplicaState::Destroyed,
                 _ => continue,
             };
             let label = record.label;
@@ -102,7 +102,7 @@ impl Survey {
         let existing = self
             .groups
             .iter()
-            .filter(|(_, it)| !matches!(it.state, State::Destroyed));
+            .filter(|(_, it)| !matches!(it.state, ReplicaState::Destroyed));
         existing.map(|(id, it)| Candidate::new(*id, &it.label))
     }
 
@@ -118,7 +118,7 @@ impl Survey {
     }
 }
 
-impl State {
+impl ReplicaState {
     pub(super) fn intact(&self) -> Option<&Intact> {
         match self {
             Self::Intact(intact) => Some(intact),
@@ -131,23 +131,25 @@ fn examine(
     stored: &ReadOnlyHostStore,
     group: GroupId,
     host: NodeId,
-) -> Result<State, RecoverError> {
+) -> Result<ReplicaState, RecoverError> {
     let mut stores = stored.open(group)?;
     let former = stores.record::<FormerIncarnations>()?;
     if former.is_some_and(|it| it.is_rebuilding()) {
-        return Ok(State::Unusable("it has lost data".into()));
+        return Ok(ReplicaState::Unusable("it has lost data".into()));
     }
     if stores
         .record::<ProtectiveStop>()?
         .is_some_and(|it| !it.is_settled)
     {
-        return Ok(State::Unusable("it has stopped to protect its data".into()));
+        return Ok(ReplicaState::Unusable(
+            "it has stopped to protect its data".into(),
+        ));
     }
     // Pass a placeholder membership, because the default one needs the host's address, which a
     // replica that is not a member lacks.
     let alone = Membership::of_voters([(host, "unused")]).expect("one voter has an address");
     let plan = plan_read_only(&mut stores, alone)?;
-    Ok(State::Intact(Box::new(Intact {
+    Ok(ReplicaState::Intact(Box::new(Intact {
         found: plan.found,
         next_epoch: plan.epoch,
     })))

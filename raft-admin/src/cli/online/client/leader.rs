@@ -112,7 +112,7 @@ impl Session<'_> {
             for node in self.nodes_of_newest_epoch().await? {
                 match act(node).await {
                     Ok(value) => return Ok(value),
-                    Err(Miss::Refused(failure) | Miss::Unknown(failure)) => return Err(failure),
+                    Err(Miss::Rejected(failure) | Miss::Unknown(failure)) => return Err(failure),
                     Err(Miss::NoReplica(failure)) => no_replica = Some(failure),
                     Err(miss) => last = Some(miss.failure()),
                 }

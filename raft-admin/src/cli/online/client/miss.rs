@@ -19,7 +19,7 @@ pub(crate) enum Miss {
     /// As `Elsewhere`, and this host has no replica of the group. It may have been removed a moment ago.
     NoReplica(Failure),
     /// Every node would reject the request.
-    Refused(Failure),
+    Rejected(Failure),
     /// The request may have been carried out, or may still be.
     Unknown(Failure),
 }
@@ -36,21 +36,21 @@ impl Miss {
             "unknown" if !only_reads => Self::Unknown,
             // One node may be unable to show what a different one can. Permissions are the same everywhere.
             _ if only_reads && !lacks_permission => Self::Elsewhere,
-            _ => Self::Refused,
+            _ => Self::Rejected,
         };
         kind(Failure::of_problem(problem))
     }
 
     /// Whether an idempotent request may succeed if it is repeated later.
     pub(crate) fn is_transient(&self) -> bool {
-        !matches!(self, Self::Refused(_))
+        !matches!(self, Self::Rejected(_))
     }
 
     pub(crate) fn failure(self) -> Failure {
         let (Self::Elsewhere(failure)
         | Self::Down(failure)
         | Self::NoReplica(failure)
-        | Self::Refused(failure)
+        | Self::Rejected(failure)
         | Self::Unknown(failure)) = self;
         failure
     }

@@ -45,8 +45,8 @@ impl Session<'_> {
         path: &str,
         request: &impl Serialize,
     ) -> Answer<T> {
-        let json = encode(request).map_err(Miss::Refused)?;
-        parse(node, &self.post_json(node, path, json).await?).map_err(Miss::Refused)
+        let json = encode(request).map_err(Miss::Rejected)?;
+        parse(node, &self.post_json(node, path, json).await?).map_err(Miss::Rejected)
     }
 
     pub(super) fn post_json<'a>(
@@ -66,15 +66,16 @@ impl Session<'_> {
         request: Builder,
         body: Body,
     ) -> Answer<T> {
-        parse(node, &self.send_change(node, request, body).await?).map_err(Miss::Refused)
+        parse(node, &self.send_change(node, request, body).await?).map_err(Miss::Rejected)
     }
 
     async fn send_change(&self, node: &str, request: Builder, content: Body) -> Answer<Bytes> {
-        self.require_one_cluster_of_hosts().map_err(Miss::Refused)?;
+        self.require_one_cluster_of_hosts()
+            .map_err(Miss::Rejected)?;
 
         let exchange = async {
             let answer = self.send(node, request, content).await?;
-            body(node, answer).await.map_err(Miss::Refused)
+            body(node, answer).await.map_err(Miss::Rejected)
         };
         // There is no timeout by default, because a new member may need hours to catch up.
         let Some(within) = self.within().filter(|_| self.has_timeout) else {
@@ -83,7 +84,7 @@ impl Session<'_> {
         let answer = timeout(within, exchange).await;
         answer.unwrap_or_else(|_| {
             let text = format!("{node} has not answered within {within:?}. {MAY_BE_DONE}");
-            Err(Miss::Refused(Failure::new(text)))
+            Err(Miss::Rejected(Failure::new(text)))
         })
     }
 
@@ -97,7 +98,7 @@ impl Session<'_> {
         let answer = self.send(node, Request::get(path), Body::empty()).await?;
         let (node, _) = self.routes.resolve(node);
         match while_alive(&self.http, &node, receive(answer)).await {
-            Ok(received) => received.map_err(Miss::Refused),
+            Ok(received) => received.map_err(Miss::Rejected),
             Err(frozen) => Err(Miss::Down(Failure::of(&frozen))),
         }
     }
@@ -181,7 +182,7 @@ impl Session<'_> {
             let invalid = |error| {
                 let text =
                     format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");
-                Miss::Refused(Failure::new(text))
+                Miss::Rejected(Failure::new(text))
             };
             let mut request = request.uri(url).body(body).map_err(invalid)?;
             if let Some(token) = &self.token {

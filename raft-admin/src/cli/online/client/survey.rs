@@ -61,7 +61,7 @@ impl Session<'_> {
         for (node, answer) in answers {
             match answer {
                 Ok(report) => views.extend(report.nodes),
-                Err(Miss::Elsewhere(it) | Miss::Refused(it)) if !is_known => return Err(it),
+                Err(Miss::Elsewhere(it) | Miss::Rejected(it)) if !is_known => return Err(it),
                 Err(miss) => failures.push((node, miss.failure())),
             }
         }

@@ -50,7 +50,7 @@ pub(super) async fn collect(
             }));
         }
         if replicas.is_empty() {
-            return Err(Miss::Refused(Failure::new("none of its hosts answers")));
+            return Err(Miss::Rejected(Failure::new("none of its hosts answers")));
         }
         details.borrow_mut().insert(group.id, replicas);
         Ok(Outcome::Done)

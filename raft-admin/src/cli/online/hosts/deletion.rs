@@ -81,7 +81,7 @@ pub(crate) struct DestroyGroup {
 }
 
 /// The replica to which a request to discard or destroy is sent.
-struct Target {
+struct DeletionTarget {
     group: u64,
     host: u64,
     url: String,
@@ -96,7 +96,7 @@ impl DiscardGroup {
             return self.discard_many(&session).await;
         }
 
-        let target = Target::find(&mut session, self.id.as_ref(), Some(self.host)).await?;
+        let target = DeletionTarget::find(&mut session, self.id.as_ref(), Some(self.host)).await?;
         let replica = format!("the replica on host {} of {}", target.host, target.name);
         if !self.confirmation.yes {
             let effect = format!("this deletes {replica}");
@@ -170,8 +170,8 @@ impl DestroyGroup {
             return self.destroy_superseded(&session).await;
         }
 
-        let target = Target::find(&mut session, self.id.as_ref(), self.host).await?;
-        let Target { host, name, .. } = &target;
+        let target = DeletionTarget::find(&mut session, self.id.as_ref(), self.host).await?;
+        let DeletionTarget { host, name, .. } = &target;
         if !self.confirmation.yes {
             let effect = format!(
                 "this deletes {name} on every host. If a group without a name cannot commit that, host {host} acts alone"
@@ -218,7 +218,7 @@ impl DestroyGroup {
                 return self.confirmation.plan(work);
             }
 
-            let target = Target::locate(session, &fleet, group.id, None).await?;
+            let target = DeletionTarget::locate(session, &fleet, group.id, None).await?;
             target.send(session, self.route()).await?;
             Ok(Outcome::Done)
         };
@@ -234,7 +234,7 @@ impl DestroyGroup {
     }
 }
 
-impl Target {
+impl DeletionTarget {
     /// The replica of `group` on `host`. Without a host, a replica that is not a rival.
     async fn find(
         session: &mut Session<'_>,

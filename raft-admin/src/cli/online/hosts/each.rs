@@ -103,7 +103,7 @@ pub(crate) async fn at_leaders(
         Ok(_) if dry_run.is_set => Ok(Outcome::Planned(work.to_owned())),
         Ok(leader) => step(fleet, group, leader).await,
         Err(_) if inventory.is_destroyed(group.id).await => Ok(Outcome::Already),
-        Err(miss) if dry_run.is_set => Err(Miss::Refused(miss.failure())),
+        Err(miss) if dry_run.is_set => Err(Miss::Rejected(miss.failure())),
         Err(miss) => Err(miss),
     };
     let groups = inventory.groups.values().map(|group| (group.id, group));
@@ -162,7 +162,7 @@ mod tests {
         let began = Instant::now();
         let step = async |_: &Fleet, id: &u64| match id % 3 {
             0 if began.elapsed() > timeout / 2 => Ok(Outcome::Done),
-            1 => Err(Miss::Refused(Failure::new(format!(
+            1 => Err(Miss::Rejected(Failure::new(format!(
                 "{:?}",
                 began.elapsed()
             )))),

@@ -228,7 +228,9 @@ impl Replacement<'_> {
         let change = match must_wait {
             true => None,
             false => {
-                match change_for(&job.group, &report, self.old, &self.new).map_err(Miss::Refused)? {
+                match change_for(&job.group, &report, self.old, &self.new)
+                    .map_err(Miss::Rejected)?
+                {
                     None => return Ok(Outcome::Already),
                     change => change,
                 }
@@ -392,7 +394,7 @@ impl Move {
 
     fn give_up(&self, reason: String) -> Miss {
         self.rejections.set(REJECTIONS_MAX);
-        Miss::Refused(Failure::new(reason))
+        Miss::Rejected(Failure::new(reason))
     }
 }
 

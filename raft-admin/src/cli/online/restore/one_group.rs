@@ -8,7 +8,7 @@ use super::progress::{body_of, follow};
 use super::{RestoreOptions, readiness, upload};
 use crate::api::now;
 use crate::backup::catalog::{
-    Backup, Catalog, Choice, Depth, History, Question, Running, Wish, choose,
+    Backup, Catalog, Choice, ClusterChoice, Depth, History, RestoreWish, RunningGroup, choose,
 };
 use crate::backup::file::Header;
 use crate::backup::manifest;
@@ -19,11 +19,11 @@ use crate::cli::time::{PointInTime, in_both_zones};
 use crate::erased::IntoTree as _;
 
 /// The group that gets the backup.
-struct Target {
+struct TargetGroup {
     cluster: String,
     group: u64,
     /// `None` until it has had a leader.
-    running: Option<Running>,
+    running: Option<RunningGroup>,
     /// The interval of its backup schedule, in seconds. `None` if it reports none.
     interval: Option<u64>,
 }
@@ -37,7 +37,7 @@ pub(super) async fn restore(
         let source = source.display();
         format!("cannot restore {source}, so the group is unchanged")
     };
-    let target = Target::of(session).await?;
+    let target = TargetGroup::of(session).await?;
     let catalog = open(session, options, source, &target).await?;
     let interval = target.interval;
     let (history, backup) = choose_backup(session, options, &catalog, target).await?;
@@ -71,7 +71,7 @@ pub(super) async fn restore(
     follow(session, &bar, upload).await
 }
 
-impl Target {
+impl TargetGroup {
     async fn of(session: &Session<'_>) -> Result<Self, Failure> {
         let survey = session.survey().await?;
         require_one_cluster(&survey.report)?;
@@ -86,11 +86,14 @@ impl Target {
             cluster: report.cluster.clone(),
             group: report.group,
             interval: view.and_then(|view| view.backup_interval),
-            running: report.bootstrap_id.clone().map(|bootstrap_id| Running {
-                bootstrap_id,
-                term: survey.report.leader().map(|it| it.term),
-                restored_first: None,
-            }),
+            running: report
+                .bootstrap_id
+                .clone()
+                .map(|bootstrap_id| RunningGroup {
+                    bootstrap_id,
+                    term: survey.report.leader().map(|it| it.term),
+                    restored_first: None,
+                }),
         })
     }
 }
@@ -99,7 +102,7 @@ async fn open(
     session: &Session<'_>,
     options: &RestoreOptions,
     source: &Path,
-    target: &Target,
+    target: &TargetGroup,
 ) -> Result<Catalog, Failure> {
     let needs_hosts = || {
         Failure::new(format!(
@@ -123,7 +126,7 @@ async fn choose_backup(
     session: &Session<'_>,
     options: &RestoreOptions,
     catalog: &Catalog,
-    target: Target,
+    target: TargetGroup,
 ) -> Result<(History, Backup), Failure> {
     let at = options.at.map(PointInTime::seconds);
 
@@ -131,10 +134,10 @@ async fn choose_backup(
     let histories = catalog.histories(wanted).await;
     let mut histories = histories.or_fail(|| "nothing was done".into())?;
 
-    let question = Question {
+    let question = ClusterChoice {
         running: &target.running.map(|it| (target.group, it)).into_map(),
         from: options.from.as_deref(),
-        wish: &|_, _| Wish {
+        wish: &|_, _| RestoreWish {
             at,
             is_asked_for: true,
         },

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use super::RestoreOptions;
 use crate::api::NodeReport;
 use crate::backup::catalog::{
-    Backup, Catalog, Choice, Depth, Histories, History, Question, Running, Source, Wish, choose,
+    Backup, Catalog, Choice, ChosenCluster, ClusterChoice, Depth, Histories, History, RestoreWish,
+    RunningGroup, choose,
 };
 use crate::backup::manifest::SavedGroup;
 use crate::backup::name::rfc3339;
@@ -23,7 +24,7 @@ const ID_IS_SPENT: &str = "it was destroyed, and its id cannot be used again: us
 
 #[derive(Default)]
 pub(super) struct Plan<'a> {
-    pub(super) source: Source,
+    pub(super) source: ChosenCluster,
     pub(super) jobs: Vec<Job<'a>>,
     /// The groups that are left out or need the operator's attention, by the reason.
     pub(super) warnings: BTreeMap<&'static str, Vec<String>>,
@@ -97,10 +98,10 @@ impl<'a> Plan<'a> {
                 .any(|it| selection.singles_out(candidate(&it.group)))
         };
         let running = running(inventory, &histories, selection.is_all()).await;
-        let question = Question {
+        let question = ClusterChoice {
             running: &running,
             from: options.from.as_deref(),
-            wish: &|subject, of_name| Wish {
+            wish: &|subject, of_name| RestoreWish {
                 at: time_of(subject),
                 is_asked_for: is_named(of_name),
             },
@@ -270,14 +271,14 @@ async fn running(
     inventory: &Inventory<'_>,
     histories: &Histories,
     is_whole: bool,
-) -> BTreeMap<u64, Running> {
+) -> BTreeMap<u64, RunningGroup> {
     let Inventory { session, fleet, .. } = inventory;
 
     let mut running = BTreeMap::new();
     let mut add = |id: u64, bootstrap_id: Option<String>, last: Option<LastRestore>| {
         let term = inventory.listed.get(&id).map(|it| it.report.term);
         let first = last.filter(|it| is_whole && !it.is_whole);
-        let group = bootstrap_id.map(|bootstrap_id| Running {
+        let group = bootstrap_id.map(|bootstrap_id| RunningGroup {
             bootstrap_id,
             term: term.filter(|it| *it > 0),
             restored_first: first.map(|it| it.backup_time),

@@ -79,21 +79,21 @@ pub(super) async fn check_group(session: &Session<'_>, header: &Header) -> Resul
 pub(super) async fn ask(session: &Session<'_>, leader: &str, header: &Header) -> Result<(), Miss> {
     let line = header
         .to_line(None)
-        .map_err(|error| Miss::Refused(Failure::of(&error)))?;
+        .map_err(|error| Miss::Rejected(Failure::of(&error)))?;
     let request = Request::post("/check-restore");
 
     match session
         .change::<IgnoredAny>(leader, request, Body::from(line))
         .await
     {
-        Err(Miss::Refused(failure))
+        Err(Miss::Rejected(failure))
             if lacks_route(&failure) && is_admin_api(session, leader).await =>
         {
-            Err(Miss::Refused(too_old(leader)))
+            Err(Miss::Rejected(too_old(leader)))
         }
         // Ignore other errors, so that a dry run also works for an operator who has only the read
         // permission.
-        Err(Miss::Refused(failure)) if !is_rejection(&failure) => Ok(()),
+        Err(Miss::Rejected(failure)) if !is_rejection(&failure) => Ok(()),
         answer => answer.map(drop),
     }
 }

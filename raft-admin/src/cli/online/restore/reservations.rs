@@ -114,7 +114,7 @@ impl<'a> Reservations<'a> {
 
     async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
         let read = async |url: &str| match self.session.read(url, route).await {
-            Err(failure) if lacks_route(&failure) => Err(Miss::Refused(too_old(url))),
+            Err(failure) if lacks_route(&failure) => Err(Miss::Rejected(too_old(url))),
             answer => answer.map_err(Miss::Elsewhere),
         };
         self.retry(async || self.attempt(&read).await).await

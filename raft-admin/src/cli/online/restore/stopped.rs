@@ -73,7 +73,7 @@ pub(super) async fn replace(
         let successor = reservations.prepare(id, &saved.target()).await?;
         let leader = Group::of_record(&successor).leader(&hosts, &fleet).await?;
 
-        let body = read_file().map_err(Miss::Refused)?;
+        let body = read_file().map_err(Miss::Rejected)?;
         upload::attempt(&hosts, &leader.url, Some(id), body).await
     };
     let restored = reservations.retry(attempt).await.map_err(|failure| {

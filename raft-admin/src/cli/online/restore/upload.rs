@@ -25,7 +25,7 @@ pub(super) async fn to_leader(
             return Err(Miss::Elsewhere(Failure::new(text)));
         }
 
-        let backup = read().await.map_err(Miss::Refused)?;
+        let backup = read().await.map_err(Miss::Rejected)?;
         attempt(session, node, None, backup).await
     };
 
@@ -51,7 +51,7 @@ pub(super) async fn attempt(
 
     match session.change(node, Request::post(route), backup).await {
         Err(Miss::Unknown(failure)) if restore.is_none() => {
-            Err(Miss::Refused(Failure::new(format!(
+            Err(Miss::Rejected(Failure::new(format!(
                 "{failure}. Check the group's data before you repeat the restore, which would discard any write since"
             ))))
         }

@@ -14,7 +14,7 @@ use super::plan::Job;
 use super::readiness;
 use super::reservations::Reservations;
 use super::upload;
-use crate::backup::catalog::{Backup, Catalog, History, NO_BACKUP, Source};
+use crate::backup::catalog::{Backup, Catalog, ChosenCluster, History, NO_BACKUP};
 use crate::backup::file::Header;
 use crate::backup::manifest::SavedGroup;
 use crate::cli::bulk::{Outcome, Tally};
@@ -35,7 +35,7 @@ pub(super) struct Work<'a> {
     pub(super) options: &'a RestoreOptions,
     pub(super) inventory: &'a Inventory<'a>,
     pub(super) catalog: &'a Catalog,
-    pub(super) source: &'a Source,
+    pub(super) source: &'a ChosenCluster,
     pub(super) mode: Mode<'a>,
     /// Set in a dry run, if the hosts can report which fields a restore would drop.
     pub(super) loader: Option<&'a Loader<'a>>,
@@ -150,7 +150,7 @@ impl Work<'_> {
             .await
         {
             // A client has just created the name.
-            Err(Miss::Refused(_)) if group.name.is_some() => Ok(Outcome::Already),
+            Err(Miss::Rejected(_)) if group.name.is_some() => Ok(Outcome::Already),
             answer => answer.map(|_| Outcome::Done),
         }
     }
@@ -203,8 +203,8 @@ impl Work<'_> {
         match upload::attempt(session, &leader.url, restore, Body::from_stream(file)).await {
             // Release the group only after a definite rejection. After a timeout, the backup may
             // still be loaded.
-            Err(Miss::Refused(failure)) if failure.problem().is_some() => {
-                Err(self.release(job, Miss::Refused(failure)).await)
+            Err(Miss::Rejected(failure)) if failure.problem().is_some() => {
+                Err(self.release(job, Miss::Rejected(failure)).await)
             }
             answer => answer.map(|_| Outcome::Done),
         }
@@ -275,5 +275,5 @@ impl Work<'_> {
 }
 
 fn rejected(reason: impl Display) -> Miss {
-    Miss::Refused(Failure::new(reason.to_string()))
+    Miss::Rejected(Failure::new(reason.to_string()))
 }

@@ -93,13 +93,13 @@ pub(super) async fn change(
     }
 
     let mut done = Vec::new();
-    let mut refusals = Vec::new();
+    let mut rejections = Vec::new();
     for (url, SettingsReport { node, .. }) in &nodes {
         let path = for_node(*node, "/settings");
         let answer = session.post::<SettingsChanged>(url, &path, &settings);
         match answer.await {
             Ok(changed) => done.push(changed),
-            Err(failure) => refusals.push(format!("node {node} keeps its settings: {failure}")),
+            Err(failure) => rejections.push(format!("node {node} keeps its settings: {failure}")),
         }
     }
 
@@ -107,10 +107,10 @@ pub(super) async fn change(
         session.tell(&done, &results::settings_changed(&done))?;
     }
 
-    if refusals.is_empty() {
+    if rejections.is_empty() {
         Ok(())
     } else {
-        Err(Failure::new(refusals.join("; ")))
+        Err(Failure::new(rejections.join("; ")))
     }
 }
 

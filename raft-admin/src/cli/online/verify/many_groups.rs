@@ -28,7 +28,7 @@ pub(super) async fn verify(
         if found.is_unanimous() {
             Ok(Outcome::Done)
         } else {
-            Err(Miss::Refused(Failure::new(found.to_string())))
+            Err(Miss::Rejected(Failure::new(found.to_string())))
         }
     };
     let summary = at_leaders(

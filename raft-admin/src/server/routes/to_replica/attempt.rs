@@ -20,7 +20,7 @@ use super::lent_body::Loan;
 use crate::api::Problem;
 use crate::http::{AsLocalOperator, Proxied, UNHANDLED};
 use crate::server::endpoint::UNSENT;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 
 /// A request on its way to a replica.
 pub(super) struct Outgoing {
@@ -39,7 +39,7 @@ pub(super) enum Base {
 }
 
 /// The reason why an attempt has no response.
-pub(super) enum Failure {
+pub(super) enum AttemptError {
     /// The host has failed, and another one may be tried.
     TryNext(String),
     /// The host has failed, and may have carried the request out.
@@ -78,10 +78,10 @@ impl Outgoing {
 
     pub(super) async fn send_to(
         &self,
-        api: &HostShared,
+        api: &HostAdminState,
         host: u64,
         has_alternative: bool,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, AttemptError> {
         let url = api.url_of_host(host).unwrap_or_default();
         let wants_body = CancellationToken::new();
         let request = self.request(&url, &wants_body)?;
@@ -95,9 +95,11 @@ impl Outgoing {
         let silence = api.silence_of_host(host, &url, confirm_within);
 
         match api.relay(&url, request, silence).await {
-            Ok(response) if response.headers().contains_key(UNHANDLED) => Err(Failure::TryNext(
-                format!("host {host} is stopping, or has reached connections_max"),
-            )),
+            Ok(response) if response.headers().contains_key(UNHANDLED) => {
+                Err(AttemptError::TryNext(format!(
+                    "host {host} is stopping, or has reached connections_max"
+                )))
+            }
             Ok(mut response) => {
                 // The handler may still read the body, but the client must get this response instead of `100 Continue`.
                 response.extensions_mut().insert(release_body);
@@ -106,23 +108,22 @@ impl Outgoing {
             Err(_) if self.body.has_failed() => {
                 let text = "the request body was interrupted";
                 let problem = Problem::new(StatusCode::BAD_REQUEST, "unknown", &text);
-                Err(Failure::Body(problem))
+                Err(AttemptError::Body(problem))
             }
             Err(problem) if self.is_safe || problem.code == UNSENT => {
-                Err(Failure::TryNext(problem.message))
+                Err(AttemptError::TryNext(problem.message))
             }
-            Err(problem) => Err(Failure::Unknown(problem)),
+            Err(problem) => Err(AttemptError::Unknown(problem)),
         }
     }
 
     /// The request for the host whose admin API is at `url`. If the client expects `100 Continue`, the body waits for
     /// `wants_body`, so that the handler decides whether it is sent.
-    fn request(&self, url: &str, wants_body: &CancellationToken) -> Result<Request, Failure> {
+    fn request(&self, url: &str, wants_body: &CancellationToken) -> Result<Request, AttemptError> {
         let mut request = Request::from_parts(self.head.clone(), Body::empty());
-        *request.uri_mut() = self
-            .base
-            .resolve(url, &self.head.uri)
-            .ok_or_else(|| Failure::TryNext(format!("{url:?} is not the URL of an admin API")))?;
+        *request.uri_mut() = self.base.resolve(url, &self.head.uri).ok_or_else(|| {
+            AttemptError::TryNext(format!("{url:?} is not the URL of an admin API"))
+        })?;
 
         let expectation = self.head.headers.get_all(EXPECT).iter().next_back();
         let mut start = None;
@@ -134,7 +135,7 @@ impl Outgoing {
 
         *request.body_mut() = self.body.lend(start).ok_or_else(|| {
             let text = "the host of the group has not taken the request, whose body cannot be sent twice: try again";
-            Failure::Body(Problem::unavailable(&text))
+            AttemptError::Body(Problem::unavailable(&text))
         })?;
         Ok(request)
     }

@@ -11,7 +11,7 @@ use crate::cluster::{GroupRecord, HostRecord, RecordState, target};
 
 /// What earlier requests have shown about groups and hosts.
 #[derive(Debug, Default)]
-pub(super) struct Experience {
+pub(super) struct RoutingHints {
     hints: BTreeMap<GroupId, (Hint, Instant)>,
     /// The last time at which each host failed to respond.
     failures: BTreeMap<u64, Instant>,
@@ -29,7 +29,7 @@ const HINTS_MAX: usize = 100_000;
 /// The time for which a host is avoided, and for which a hint outweighs the cluster directory.
 const RECENT: Duration = Duration::from_secs(10);
 
-impl Experience {
+impl RoutingHints {
     /// The hosts that probably run a replica, the best one first.
     pub(super) fn candidates(
         &self,
@@ -100,7 +100,7 @@ mod tests {
         [3, 4].map(|id| HostRecord::active(id, "", 100))
     }
 
-    fn candidates(experience: &Experience, state: RecordState) -> Vec<u64> {
+    fn candidates(experience: &RoutingHints, state: RecordState) -> Vec<u64> {
         let mut record = GroupRecord::default();
         record.id = GROUP.get();
         record.replicas = Some(3);
@@ -115,7 +115,7 @@ mod tests {
     async fn the_leader_comes_first_unless_it_has_just_failed() {
         let [first, second] = place(&roster(), GROUP, 2).try_into().unwrap();
 
-        let mut experience = Experience::default();
+        let mut experience = RoutingHints::default();
         assert_eq!(candidates(&experience, RecordState::Live), [first, second]);
 
         experience.note(GROUP, Hint::Prefer(second));

@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone)]
-pub(super) struct Loan(Arc<Mutex<Source>>);
+pub(super) struct Loan(Arc<Mutex<BodySource>>);
 
-struct Source {
+struct BodySource {
     /// The part that no attempt has read.
     rest: Body,
     /// The part that was already read. `None` if it was too large to keep.
@@ -39,7 +39,7 @@ struct Borrowed {
 
 impl Loan {
     pub(super) fn new(body: Body) -> Self {
-        Self(Arc::new(Mutex::new(Source {
+        Self(Arc::new(Mutex::new(BodySource {
             rest: body,
             beginning: Some(Vec::new()),
             attempt: 0,
@@ -67,7 +67,7 @@ impl Loan {
     }
 }
 
-impl Source {
+impl BodySource {
     fn keep(&mut self, frame: &Frame<Bytes>) {
         match (&mut self.beginning, frame.data_ref()) {
             (Some(kept), Some(data)) if kept.len() + data.len() <= KEPT_BYTES_MAX => {

@@ -23,8 +23,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_core::id::GroupId;
 
-use self::attempt::{Base, Failure, Outgoing};
-use self::choice::{Experience, Hint};
+use self::attempt::{AttemptError, Base, Outgoing};
+use self::choice::{Hint, RoutingHints};
 use self::envelope::Arrival;
 pub(crate) use self::envelope::open as open_envelope;
 use self::reply::Reply;
@@ -32,16 +32,16 @@ use super::forward::Hops;
 use crate::api::Problem;
 use crate::http::HOPS;
 use crate::http::watchdog::SUSPECT_ANSWERS_WITHIN;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 use crate::server::locate::{Whereabouts, search};
 
 /// Sends requests to the replicas on other hosts.
 #[derive(Debug, Default)]
-pub(crate) struct ReplicaFinder(Mutex<Experience>);
+pub(crate) struct ReplicaFinder(Mutex<RoutingHints>);
 
 /// The host for the next attempt.
 #[derive(Clone, Copy)]
-struct Target {
+struct NextHost {
     host: u64,
     /// Whether a further host is known that could serve the request.
     has_alternative: bool,
@@ -54,7 +54,7 @@ impl ReplicaFinder {
     /// Serves the request here or forwards it. Its envelope must have been opened.
     pub(crate) async fn forward(
         &self,
-        api: &HostShared,
+        api: &HostAdminState,
         group: GroupId,
         request: Request,
         next: Next,
@@ -77,7 +77,7 @@ impl ReplicaFinder {
     /// Boxed, so that a request to a local replica has a small future.
     fn forward_elsewhere<'a>(
         &'a self,
-        api: &'a HostShared,
+        api: &'a HostAdminState,
         group: GroupId,
         hops: Hops,
         mut request: Request,
@@ -118,7 +118,7 @@ impl ReplicaFinder {
     /// to `tried`. `None` if no further host runs a replica.
     pub(crate) fn send<'a>(
         &'a self,
-        api: &'a HostShared,
+        api: &'a HostAdminState,
         group: GroupId,
         mut request: Request,
         tried: &'a mut BTreeSet<u64>,
@@ -142,10 +142,10 @@ impl ReplicaFinder {
     /// Tries `target` and then each other replica, for as long as that is safe. Returns the host that has responded.
     async fn deliver(
         &self,
-        api: &HostShared,
+        api: &HostAdminState,
         group: GroupId,
         hops: Hops,
-        mut target: Target,
+        mut target: NextHost,
         request: &Outgoing,
         failed: &mut BTreeSet<u64>,
     ) -> Result<(u64, Response), Problem> {
@@ -156,12 +156,12 @@ impl ReplicaFinder {
                     self.learn(api, group, host, &mut response);
                     return Ok((host, response));
                 }
-                Err(Failure::Body(problem)) => return Err(problem),
-                Err(Failure::Unknown(problem)) => {
+                Err(AttemptError::Body(problem)) => return Err(problem),
+                Err(AttemptError::Unknown(problem)) => {
                     self.0.lock().note_failure(host);
                     return Err(problem);
                 }
-                Err(Failure::TryNext(reason)) => reason,
+                Err(AttemptError::TryNext(reason)) => reason,
             };
 
             self.0.lock().note_failure(host);
@@ -176,7 +176,7 @@ impl ReplicaFinder {
 
     /// Removes the routing headers from a response, and remembers where to send the group's next
     /// request.
-    fn learn(&self, api: &HostShared, group: GroupId, host: u64, response: &mut Response) {
+    fn learn(&self, api: &HostAdminState, group: GroupId, host: u64, response: &mut Response) {
         let was_detour = response.headers_mut().remove(HOPS).is_some();
         let leader = response.headers_mut().remove(LEADER);
         // A lone node may lead the group, and it does not have the service's routes.
@@ -201,11 +201,11 @@ impl ReplicaFinder {
 
     async fn find(
         &self,
-        api: &HostShared,
+        api: &HostAdminState,
         group: GroupId,
         hops: Hops,
         failed: &BTreeSet<u64>,
-    ) -> Option<Target> {
+    ) -> Option<NextHost> {
         // Guess only on the first hop. A forwarded request has already followed one wrong guess.
         if hops.is_direct()
             && let Some(target) = self.guess(api, group, failed)
@@ -217,13 +217,18 @@ impl ReplicaFinder {
             return None;
         };
         self.0.lock().note(group, Hint::Prefer(host));
-        Some(Target {
+        Some(NextHost {
             host,
             has_alternative: false,
         })
     }
 
-    fn guess(&self, api: &HostShared, group: GroupId, failed: &BTreeSet<u64>) -> Option<Target> {
+    fn guess(
+        &self,
+        api: &HostAdminState,
+        group: GroupId,
+        failed: &BTreeSet<u64>,
+    ) -> Option<NextHost> {
         let mut excluded = api.links_down.borrow().clone();
         excluded.extend(failed);
         excluded.insert(api.id.get());
@@ -231,7 +236,7 @@ impl ReplicaFinder {
         let record = api.directory.as_ref().and_then(|it| it.cached(group));
         let roster = api.roster();
         let candidates = self.0.lock().candidates(group, record, &roster, &excluded);
-        Some(Target {
+        Some(NextHost {
             host: *candidates.first()?,
             has_alternative: candidates.len() > 1,
         })
@@ -239,7 +244,7 @@ impl ReplicaFinder {
 }
 
 /// Adds the group's leader to a response for a different host, if it is known.
-pub(crate) fn name_leader(api: &HostShared, group: GroupId, response: &mut Response) {
+pub(crate) fn name_leader(api: &HostAdminState, group: GroupId, response: &mut Response) {
     let node = api.host.node(group);
     if let Some(leader) = node.and_then(|node| node.watch().borrow().leader) {
         response.headers_mut().insert(LEADER, leader.get().into());

@@ -8,14 +8,14 @@ use std::time::Duration;
 use raft_core::host::{HostEvent, LinkState};
 use tokio::time::timeout;
 
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 
 /// The interval for polling besides the events, because a new link begins without one, and a busy
 /// reader may miss one.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until the API is dropped or the host has stopped.
-pub(crate) async fn watch_links(api: Weak<HostShared>) {
+pub(crate) async fn watch_links(api: Weak<HostAdminState>) {
     let Some(mut events) = api.upgrade().map(|api| api.host.events()) else {
         return;
     };

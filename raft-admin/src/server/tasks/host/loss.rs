@@ -13,10 +13,10 @@ use tokio::time::sleep;
 
 use crate::autopilot::LOOK_EVERY;
 use crate::erased::spawn_blocking;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 
 /// Runs until no record of a loss is left, the API is dropped or the host has stopped.
-pub(crate) async fn watch_loss(api: Weak<HostShared>) {
+pub(crate) async fn watch_loss(api: Weak<HostAdminState>) {
     while let Some(api) = api.upgrade() {
         let Some(record) = api.unnamed_loss.borrow().clone() else {
             return;
@@ -42,7 +42,7 @@ pub(crate) async fn watch_loss(api: Weak<HostShared>) {
     }
 }
 
-async fn clear_if_repaired(api: &HostShared, record: PathBuf) -> io::Result<()> {
+async fn clear_if_repaired(api: &HostAdminState, record: PathBuf) -> io::Result<()> {
     let Some(directory) = &api.directory else {
         return Ok(());
     };

@@ -15,10 +15,10 @@ use tokio::time::sleep;
 pub(crate) use self::enter_service::enter_service;
 pub(crate) use self::links::watch_links;
 pub(crate) use self::loss::watch_loss;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::HostAdminState;
 
 /// Runs until the API is dropped or the host has stopped.
-pub(crate) async fn rebalance(api: Weak<HostShared>, every: Duration) {
+pub(crate) async fn rebalance(api: Weak<HostAdminState>, every: Duration) {
     loop {
         sleep(every).await;
         let Some(api) = api.upgrade() else { return };

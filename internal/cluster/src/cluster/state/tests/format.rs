@@ -5,7 +5,8 @@ use raft_core::id::FoundingId;
 use crate::api::directory::HostState;
 use crate::cluster::state::records::Position;
 use crate::cluster::state::{
-    Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, Profile, State,
+    Command, DirectoryData, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase,
+    Profile,
 };
 use crate::group_name::ids_of;
 
@@ -67,7 +68,7 @@ fn group(phase: Phase) -> GroupEntry {
     }
 }
 
-fn state() -> State {
+fn state() -> DirectoryData {
     let states = [
         HostState::Joining,
         HostState::Active,
@@ -81,12 +82,12 @@ fn state() -> State {
         Phase::Forgotten,
         Phase::Destroyed,
     ];
-    State {
+    DirectoryData {
         census_epoch: Some(8),
         is_complete: true,
         hosts: (1..).zip(states.map(host)).collect(),
         groups: (1 << 52..).zip(phases.map(group)).collect(),
-        ..State::default()
+        ..DirectoryData::default()
     }
 }
 
@@ -143,7 +144,10 @@ fn format_1_is_written() {
 fn format_1_is_read() {
     let mut stored = fixture();
     let snapshot = stored.remove(0);
-    assert_eq!(State::decode(&mut snapshot.as_slice()).unwrap(), state());
+    assert_eq!(
+        DirectoryData::decode(&mut snapshot.as_slice()).unwrap(),
+        state()
+    );
     let read = stored.iter().map(|it| Command::decode(it).unwrap());
     assert_eq!(Vec::from_iter(read), commands());
 }
@@ -151,7 +155,7 @@ fn format_1_is_read() {
 #[test]
 fn a_truncated_snapshot_is_told_from_a_later_format() {
     let mut snapshot = fixture().remove(0);
-    let error = |mut bytes: &[u8]| State::decode(&mut bytes).unwrap_err().to_string();
+    let error = |mut bytes: &[u8]| DirectoryData::decode(&mut bytes).unwrap_err().to_string();
     for length in 0..snapshot.len() {
         assert!(!error(&snapshot[..length]).contains("upgrade"));
     }

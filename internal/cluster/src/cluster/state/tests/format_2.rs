@@ -7,9 +7,10 @@ use raft_core::id::FoundingId;
 
 use crate::api::restore::{LastRestore, Subject};
 use crate::cluster::state::format::command_versions;
-use crate::cluster::state::restores::{Reservation, Row};
+use crate::cluster::state::restores::{Reservation, RestoreRow};
 use crate::cluster::state::{
-    Command, HostChange, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
+    Command, DirectoryData, HostChange, Lineage, ReservationChange, ReservationStage,
+    RestoreChange, RestoreEntry,
 };
 
 const FIXTURE: &str = concat!(
@@ -38,19 +39,23 @@ fn restore() -> RestoreEntry {
     }
 }
 
-fn state() -> State {
-    let mut state = State {
+fn state() -> DirectoryData {
+    let mut state = DirectoryData {
         is_upgraded: true,
-        ..State::default()
+        ..DirectoryData::default()
     };
 
-    state.restores.insert(Row::Revision(9));
-    state.restores.insert(Row::Restore(2, restore()));
-    state.restores.insert(Row::Restored(GROUP, LAST));
+    state.restores.insert(RestoreRow::Revision(9));
+    state.restores.insert(RestoreRow::Restore(2, restore()));
+    state.restores.insert(RestoreRow::Restored(GROUP, LAST));
     state
         .restores
-        .insert(Row::Doubted(Subject::Name("süd".to_owned())));
-    for (id, stage) in (1..).zip([Stage::Reserved, Stage::Released, Stage::Cancelled]) {
+        .insert(RestoreRow::Doubted(Subject::Name("süd".to_owned())));
+    for (id, stage) in (1..).zip([
+        ReservationStage::Reserved,
+        ReservationStage::Released,
+        ReservationStage::Cancelled,
+    ]) {
         let reservation = Reservation {
             restore: 2,
             backup_time: 1_000,
@@ -60,7 +65,7 @@ fn state() -> State {
         };
         state
             .restores
-            .insert(Row::Reservation(Subject::Id(id), reservation));
+            .insert(RestoreRow::Reservation(Subject::Id(id), reservation));
     }
 
     state
@@ -74,7 +79,7 @@ fn commands() -> Vec<Command> {
         RestoreChange::Restored(GROUP, LAST),
         RestoreChange::Inherit {
             revision: 9,
-            row: Row::Revision(9),
+            row: RestoreRow::Revision(9),
         },
     ];
     let of_reservations = [
@@ -109,7 +114,10 @@ fn line_of(bytes: &[u8]) -> String {
 #[test]
 fn format_2_is_written_and_read() {
     let snapshot = state().encode().unwrap();
-    assert_eq!(State::decode(&mut snapshot.as_slice()).unwrap(), state());
+    assert_eq!(
+        DirectoryData::decode(&mut snapshot.as_slice()).unwrap(),
+        state()
+    );
 
     let mut written = line_of(&snapshot);
     for command in commands() {
@@ -128,7 +136,7 @@ fn format_2_is_written_and_read() {
 fn a_snapshot_that_lacks_its_last_records_is_rejected() {
     let snapshot = state().encode().unwrap();
     for length in 0..snapshot.len() {
-        State::decode(&mut &snapshot[..length]).unwrap_err();
+        DirectoryData::decode(&mut &snapshot[..length]).unwrap_err();
     }
 }
 

@@ -5,12 +5,12 @@ use raft_core::id::FoundingId;
 use super::rules::{first_id, led};
 use crate::api::restore::Subject;
 use crate::cluster::state::{
-    Command, GroupChange, Lineage, ReservationChange, RestoreChange, RestoreEntry, State,
+    Command, DirectoryData, GroupChange, Lineage, ReservationChange, RestoreChange, RestoreEntry,
 };
 
 const RESERVE: ReservationChange = ReservationChange::Reserve { backup_time: 7 };
 
-impl State {
+impl DirectoryData {
     fn begin(&mut self, key: &str, date: u64) -> Result<u64, String> {
         let entry = RestoreEntry {
             key: key.to_owned(),
@@ -50,8 +50,8 @@ impl State {
 }
 
 /// A restore that has created `acme`, and is loading its backup.
-fn loading() -> (State, u64) {
-    let mut state = State::ready();
+fn loading() -> (DirectoryData, u64) {
+    let mut state = DirectoryData::ready();
     let restore = state.reserve_acme("whole");
     state.tell(led(&[1], 1));
     state
@@ -125,7 +125,7 @@ fn an_empty_group_is_not_released_by_its_restore_or_by_one_that_takes_it_over() 
 
 #[test]
 fn a_former_group_serves_again_after_a_rejection_or_a_cancellation() {
-    let mut state = State::ready();
+    let mut state = DirectoryData::ready();
     state.tell(led(&[1], 1));
 
     for change in [ReservationChange::Release, ReservationChange::Cancel] {
@@ -139,7 +139,7 @@ fn a_former_group_serves_again_after_a_rejection_or_a_cancellation() {
 
 #[test]
 fn a_cancellation_keeps_a_forgotten_group_that_has_returned() {
-    let mut state = State::ready();
+    let mut state = DirectoryData::ready();
     state.tell(led(&[1], 1));
     state.tell(GroupChange::Forget {
         label: String::new(),
@@ -174,7 +174,7 @@ fn a_census_keeps_the_reservations_of_the_latest_copy_in_any_order() {
     later.change(restore, finish(1)).unwrap();
 
     for copies in [[&earlier, &later], [&later, &earlier]] {
-        let mut state = State::in_census();
+        let mut state = DirectoryData::in_census();
         for copy in copies {
             let revision = copy.restores.revision;
             for row in copy.restores.rows() {

@@ -5,7 +5,7 @@ use raft_core::id::FoundingId;
 use crate::api::directory::HostState;
 use crate::cluster::state::records::Position;
 use crate::cluster::state::{
-    Command, GroupChange, GroupEntry, HostChange, HostEntry, Phase, State,
+    Command, DirectoryData, GroupChange, GroupEntry, HostChange, HostEntry, Phase,
 };
 use crate::group_name::ids_of;
 
@@ -13,7 +13,7 @@ const REMOVE: HostChange = HostChange::Remove {
     moves_pinned: false,
 };
 
-impl State {
+impl DirectoryData {
     /// The hosts 1 to 3 have registered, and none has reported.
     pub(super) fn in_census() -> Self {
         let mut state = Self::default();
@@ -68,7 +68,7 @@ pub(super) fn led(voters: &[u64], index: u64) -> GroupChange {
 
 #[test]
 fn the_first_reservation_of_a_name_wins() {
-    let mut state = State::ready();
+    let mut state = DirectoryData::ready();
     state.tell(GroupChange::Reserve(creation(&[1])));
     for id in [first_id(), first_id() + 1] {
         let second = Command::Group(id, GroupChange::Reserve(creation(&[2])));
@@ -78,7 +78,7 @@ fn the_first_reservation_of_a_name_wins() {
 
 #[test]
 fn a_creation_is_either_confirmed_or_abandoned() {
-    let mut confirmed = State::ready();
+    let mut confirmed = DirectoryData::ready();
     confirmed.tell(GroupChange::Reserve(creation(&[1, 2])));
     let mut abandoned = confirmed.clone();
     confirmed.tell(led(&[1, 2], 1));
@@ -89,7 +89,7 @@ fn a_creation_is_either_confirmed_or_abandoned() {
 
 #[test]
 fn a_creation_that_may_have_succeeded_on_lost_hosts_is_never_abandoned() {
-    let mut state = State::in_census();
+    let mut state = DirectoryData::in_census();
     state.tell(GroupChange::Seen(creation(&[3])));
     assert_eq!(state.tell(GroupChange::Abandon), Phase::Creating);
     state.hear(&[1, 2]);
@@ -103,12 +103,12 @@ fn a_creation_that_may_have_succeeded_on_lost_hosts_is_never_abandoned() {
 #[test]
 fn an_empty_replica_begins_no_creation_after_the_census() {
     let seen = Command::Group(first_id(), GroupChange::Seen(creation(&[3])));
-    assert!(!State::ready().is_changed_by(&seen));
+    assert!(!DirectoryData::ready().is_changed_by(&seen));
 }
 
 #[test]
 fn a_record_ignores_older_news_and_that_of_a_different_group() {
-    let mut state = State::ready();
+    let mut state = DirectoryData::ready();
     state.tell(led(&[1, 2], 9));
     let before = state.clone();
     state.tell(led(&[1], 8));
@@ -123,7 +123,7 @@ fn a_record_ignores_older_news_and_that_of_a_different_group() {
 
 #[test]
 fn a_host_retires_only_when_no_group_has_it() {
-    let mut state = State::ready();
+    let mut state = DirectoryData::ready();
     state.tell_host(3, REMOVE);
     for (index, voter, expected) in [(1, 3, HostState::Leaving), (2, 1, HostState::Retired)] {
         state.tell(led(&[voter], index));
@@ -134,7 +134,7 @@ fn a_host_retires_only_when_no_group_has_it() {
 
 #[test]
 fn a_census_keeps_the_latest_decision_about_a_host_in_any_order() {
-    let mut former = State::ready();
+    let mut former = DirectoryData::ready();
     former.tell_host(3, REMOVE);
     former.tell_host(3, HostChange::Retire);
     let retired = former.hosts[&3].clone();
@@ -147,7 +147,7 @@ fn a_census_keeps_the_latest_decision_about_a_host_in_any_order() {
     former.tell_host(3, take_back);
     let taken_back = &former.hosts[&3];
     for copies in [[&retired, taken_back], [taken_back, &retired]] {
-        let mut state = State::in_census();
+        let mut state = DirectoryData::in_census();
         for copy in copies {
             state.tell_host(3, HostChange::Expect(Box::new(copy.clone())));
         }
