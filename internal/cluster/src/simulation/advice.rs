@@ -1,4 +1,7 @@
-//! The headline of the status is true, and an operator who does only what the status says ends every outage.
+//! Checks by simulation that the advice of `raftctl status` works for lone nodes.
+//!
+//! After random faults, the summary must say truthfully whether the group serves. A simulated
+//! operator then parses the advice, and does only what it says. That must end every outage.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

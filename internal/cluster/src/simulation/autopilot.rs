@@ -1,4 +1,8 @@
-//! The autopilot and joining nodes never harm the group, and complete their work when the faults have ended.
+//! Checks by simulation that the autopilot and joining nodes never harm the group, and complete
+//! their work once the faults have ended.
+//!
+//! Each change that they request is judged against the true history of the run, which they cannot
+//! see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

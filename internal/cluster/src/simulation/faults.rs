@@ -1,4 +1,5 @@
-//! The faults of machines, disks and links, and the changes that an operator begins. Each lasts until it is fixed.
+//! The simulated faults of machines, disks and links, and the changes that an operator begins. Each
+//! lasts until it is fixed.
 
 use std::time::Duration;
 

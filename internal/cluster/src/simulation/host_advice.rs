@@ -1,4 +1,5 @@
-//! The status of hosts hides no outage, and an operator who does only what it says ends every one.
+//! Checks by simulation that `raftctl status` for hosts hides no outage, and that an operator who
+//! does only what it advises ends every one.
 
 use raft_core::id::GroupId;
 

@@ -1,4 +1,8 @@
-//! Some member can always serve during gated restarts and moves, although each load and replay takes longer than an outage.
+//! Checks by simulation that a group with a large state keeps serving through rolling restarts and
+//! moves.
+//!
+//! Loading a snapshot or replaying the log takes longer here than a tolerable outage. So the group
+//! stays available only if no step takes away the last member that has caught up.
 
 use std::time::Duration;
 

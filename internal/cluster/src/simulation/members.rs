@@ -1,4 +1,5 @@
-//! A member keeps its place while it runs, and learns when it has lost it.
+//! Checks by simulation that a running member cannot be given a wrong address, and that a removed
+//! node learns of its removal after each start.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Health means progress: the verdict stays true on links that carry heartbeats, and lose or delay entries.
+//! Checks by simulation that the health verdict stays true on links that carry heartbeats, but lose
+//! or delay entries.
+//!
+//! All members look alive on such links, for example with a wrong MTU, although nothing commits.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A ready node serves, and readiness is all that the replacement of every disk has to wait for.
+//! Checks by simulation that a ready node serves, and that waiting for readiness is enough to
+//! replace every disk in turn without losing a write.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Members crash, restart and hang while a move waits for a load that never ends. Each repair has a bound.
+//! Checks by simulation that a stuck move blocks no repair.
+//!
+//! Members crash, restart and hang while a new member loads a snapshot that never finishes. Each
+//! repair must still complete in bounded time.
 
 use std::time::Duration;
 

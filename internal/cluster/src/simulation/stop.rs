@@ -1,4 +1,5 @@
-//! Stopping a node that is called safe keeps the group serving.
+//! Checks by simulation that the group keeps serving when a node is stopped as soon as `can-stop`
+//! allows it.
 
 use std::time::Duration;
 

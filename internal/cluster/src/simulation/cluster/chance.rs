@@ -1,4 +1,4 @@
-//! The random numbers of a run.
+//! The seeded random numbers of a simulated run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! The promises that hold once a cluster is calm. They are checked against the replicas themselves.
+//! The properties that must hold once a simulated cluster is *calm*: the faults have ended, and no
+//! work is left.
+//!
+//! They are checked against the replicas themselves, not against the directory's reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 

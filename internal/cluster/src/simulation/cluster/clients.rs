@@ -1,4 +1,5 @@
-//! Clients that create groups, find them and write to them at any host, and check every answer.
+//! Simulated clients that create groups, find them and write to them through any host, and check
+//! every response.
 
 use std::collections::BTreeSet;
 

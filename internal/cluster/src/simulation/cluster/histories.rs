@@ -1,4 +1,5 @@
-//! Checks that no name serves two histories, and that a destroyed group never returns.
+//! Checks that a name never serves two separately bootstrapped groups under one id, and that a
+//! destroyed group never returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 

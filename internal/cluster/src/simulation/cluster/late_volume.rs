@@ -1,4 +1,4 @@
-//! A host that boots before its volume is mounted, and runs on its empty root disk.
+//! A simulated fault: a host boots before its volume is mounted, and runs on its empty root disk.
 
 use raft_core::memory::MemoryHostStores;
 

@@ -1,4 +1,5 @@
-//! The mistakes that invite a second cluster, or a second history for a name.
+//! Simulated operator mistakes that could lead to a second cluster, or to a second group for a
+//! name.
 
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::HostLayer;

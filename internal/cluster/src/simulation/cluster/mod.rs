@@ -32,12 +32,12 @@ const HOUR: Duration = Duration::from_secs(3_600);
 #[derive(Debug, PartialEq)]
 struct Run {
     time: Duration,
-    /// Of the time and the route of every message.
+    /// A hash of the time and the route of every message.
     digest: u64,
     events: Vec<&'static str>,
 }
 
-/// Troubles and calm take turns.
+/// One run, in which episodes of faults alternate with checks of the recovered cluster.
 fn run(seed: u64, episodes: usize) -> Run {
     simulate(seed, async |world: &World| {
         troubles::set_up(world).await;

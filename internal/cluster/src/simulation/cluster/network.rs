@@ -1,4 +1,5 @@
-//! The transport and the admin requests of simulated hosts. Both find a host only at its current address.
+//! The simulated network, which carries the hosts' Raft messages and their admin requests. Both
+//! reach a host only at its current address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;

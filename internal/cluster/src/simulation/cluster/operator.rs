@@ -1,4 +1,5 @@
-//! The operator: gives commands at any host and at any moment, and afterwards follows the directory's advice.
+//! The simulated operator. During faults it gives random commands at any host. Afterwards it does
+//! only what the directory's reports advise.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The status that an operator sees, and the check that `healthy` means that requests succeed.
+//! Computes `raftctl status` for a simulated cluster, and checks that requests succeed while it
+//! says `healthy`.
 
 use tokio::time::sleep;
 

@@ -1,4 +1,6 @@
-//! Sets a random cluster up, and breaks things. The directory may lose everything; no other group loses more than Raft tolerates.
+//! Sets up a random simulated cluster, and injects faults.
+//!
+//! The directory may lose all its data. No other group loses more than Raft tolerates.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

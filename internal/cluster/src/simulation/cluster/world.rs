@@ -1,4 +1,5 @@
-//! The simulated servers, and all that their clients and their operator have been told.
+//! The simulated servers, and a record of what their clients and their operator were told, which
+//! the checks compare with the outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};

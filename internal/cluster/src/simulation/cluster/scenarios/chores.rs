@@ -1,4 +1,5 @@
-//! The work that the cluster does without an operator, and its status meanwhile.
+//! Scenario tests of the work that the cluster does without an operator, and of its status
+//! meanwhile.
 
 use std::time::Duration;
 

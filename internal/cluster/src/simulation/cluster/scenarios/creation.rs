@@ -1,4 +1,4 @@
-//! Names, ids, and the end of groups.
+//! Scenario tests of creating groups by name and by id, and of ending them.
 
 use futures_util::future::join_all;
 use raft_core::Membership;

@@ -1,4 +1,5 @@
-//! A destruction is committed or has no effect, whatever becomes of its caller.
+//! Scenario tests that a destruction either commits or has no effect, whatever happens to its
+//! caller.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The beginning and the loss of the directory.
+//! Scenario tests of bootstrapping the directory, and of losing it.
 
 use std::sync::atomic::Ordering;
 

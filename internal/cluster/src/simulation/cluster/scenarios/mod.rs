@@ -1,4 +1,5 @@
-//! One situation for each rule, in the world of the random runs.
+//! Scenario tests: each sets up one specific situation, in the same simulated world as the random
+//! runs.
 
 mod chores;
 mod creation;

@@ -1,4 +1,4 @@
-//! Hosts that join, leave and die.
+//! Scenario tests of the moves that follow when hosts join, leave and die.
 
 use std::sync::atomic::Ordering;
 

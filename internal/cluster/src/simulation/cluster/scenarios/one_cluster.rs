@@ -1,4 +1,4 @@
-//! There is one cluster, and one group for a name.
+//! Scenario tests against split brain: the hosts form one cluster, and a name has one group.
 
 use raft_core::id::GroupId;
 use raft_core::memory::MemoryHostStores;

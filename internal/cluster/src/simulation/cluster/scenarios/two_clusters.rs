@@ -1,4 +1,5 @@
-//! A wrong `join` address connects two clusters of the same name, while one of them takes a census.
+//! Scenario tests in which a wrong `join` address connects two clusters of the same name, while one
+//! of them takes a census.
 
 use tokio::time::sleep;
 
