@@ -3,14 +3,45 @@
 
 use raft_core::config::SettingChange;
 use raft_core::host::{GroupInfo, HostEvent};
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::node::{Leadership, NodeEvent, StopReason};
 
-use super::events::News;
 use crate::api::{EventReport, link_name};
 use crate::health::{FAULTY_DIGEST, describe_healing};
 
 pub(super) const STOPPED: &str = "stopped";
+
+/// The text of an event, and the group that it is about.
+pub(crate) struct News {
+    /// `None` for an event of the whole process.
+    pub(crate) group: Option<GroupId>,
+    pub(crate) text: String,
+}
+
+impl From<String> for News {
+    fn from(text: String) -> Self {
+        Self { group: None, text }
+    }
+}
+
+impl News {
+    pub(crate) fn about(group: GroupId, text: String) -> Self {
+        Self {
+            group: Some(group),
+            text,
+        }
+    }
+
+    /// The event, without its time and its node.
+    pub(super) fn into_event(self, kind: &str) -> EventReport {
+        EventReport {
+            kind: kind.to_owned(),
+            text: self.text,
+            groups: self.group.into_iter().map(GroupId::get).collect(),
+            ..EventReport::default()
+        }
+    }
+}
 
 /// The kind and the text of a node's event. `group` is `None` for a lone node.
 pub(super) fn describe_node_event(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {

@@ -9,12 +9,12 @@ use std::time::Duration;
 use axum::body::Bytes;
 use parking_lot::Mutex;
 use raft_core::host::Host;
-use raft_core::id::{GroupId, NodeId};
+use raft_core::id::NodeId;
 use raft_core::node::{EventStream, Node, NodeEvent};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::event_texts::{STOPPED, describe_host_event, describe_node_event};
+use super::event_texts::{News, STOPPED, describe_host_event, describe_node_event};
 use crate::api::{EventReport, now};
 use crate::erased::{boxed, keep_running};
 use crate::health::TASK_PANICKED;
@@ -35,38 +35,6 @@ struct StoredEvent {
     /// Unlike the time in the report, this is monotonic.
     at: Instant,
     report: EventReport,
-}
-
-/// The text of an event, and the group that it is about.
-pub(crate) struct News {
-    /// `None` for an event of the whole process.
-    pub(crate) group: Option<GroupId>,
-    pub(crate) text: String,
-}
-
-impl From<String> for News {
-    fn from(text: String) -> Self {
-        Self { group: None, text }
-    }
-}
-
-impl News {
-    pub(crate) fn about(group: GroupId, text: String) -> Self {
-        Self {
-            group: Some(group),
-            text,
-        }
-    }
-
-    /// The event, without its time and its node.
-    pub(super) fn into_event(self, kind: &str) -> EventReport {
-        EventReport {
-            kind: kind.to_owned(),
-            text: self.text,
-            groups: self.group.into_iter().map(GroupId::get).collect(),
-            ..EventReport::default()
-        }
-    }
 }
 
 impl RecentEvents {
@@ -257,6 +225,7 @@ const SAME_OUTAGE: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use raft_core::host::HostEvent;
+    use raft_core::id::GroupId;
 
     use super::*;
 

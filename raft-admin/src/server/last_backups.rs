@@ -26,8 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::event_texts::title;
-use super::events::News;
+use super::event_texts::{News, title};
 use super::kept_states;
 use super::state::Admin;
 use crate::api::LAST_BACKUP_FAILED;

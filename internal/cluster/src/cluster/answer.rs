@@ -8,9 +8,10 @@ use raft_base::erased::boxed;
 use raft_core::internal::cluster::Holding;
 
 use super::creation::{bootstrap, has_room};
+use super::current::SLICE;
 use super::destruction::destroy_here;
 use super::last_backup::back_up_here;
-use super::local::{LocalContext, SLICE};
+use super::local::LocalContext;
 use super::messages::{Answer, Claim, Hello, Question, Request};
 use super::permits::SpareCapacity;
 use super::readmission::readmit;

@@ -10,10 +10,13 @@ use axum::http::StatusCode;
 use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode};
 use tokio::time::timeout;
 
-use super::errors::invalid;
-use super::local::{NO_QUORUM, SLICE};
+use super::errors::{NO_QUORUM, invalid};
 use super::state::{Command, LocalCopy};
 use crate::api::Problem;
+
+/// The batch size for work on many groups. It bounds one turn of the event loop, and how long the
+/// copy's lock is held.
+pub(super) const SLICE: usize = 256;
 
 /// This host's running replica of the directory.
 pub(super) struct CurrentReplica {

@@ -7,6 +7,9 @@ use raft_core::id::GroupId;
 
 use crate::api::Problem;
 
+pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
+                                    `raftctl hosts rebuild` if they are lost";
+
 /// The error of a request that needs a working cluster directory.
 pub fn no_directory(reason: &dyn Display) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "no_directory", reason)

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::answer::answer;
 use super::creation::{Creation, check_label};
-use super::current::{CurrentReplica, UPGRADE_NEEDED};
+use super::current::{CurrentReplica, SLICE, UPGRADE_NEEDED};
 use super::destruction::{await_other_copies, commit_destruction, destroy, is_being_destroyed};
 use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
@@ -25,7 +25,7 @@ use super::eligibility::{
 use super::errors::{invalid, no_group, rejected};
 use super::host_changes::HostChanges;
 use super::last_backup::{back_up, back_up_alone};
-use super::local::{ANSWER_WITHIN, LocalContext, SLICE};
+use super::local::{ANSWER_WITHIN, LocalContext};
 use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::{host, without};

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::contacts::{Contacts, Exclusion};
 use super::current::CurrentReplica;
-use super::errors::no_directory;
+use super::errors::{NO_QUORUM, no_directory};
 use super::inbox::Inboxes;
 use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
 use super::options::DirectoryOptions;
@@ -66,9 +66,6 @@ pub(super) struct LocalView {
 
 /// The timeout of a request that a host answers from memory.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// The batch size for work on many groups. It bounds one turn of the event loop, and how long the
-/// copy's lock is held.
-pub(super) const SLICE: usize = 256;
 
 impl LocalContext {
     pub(super) fn new(
@@ -379,9 +376,6 @@ impl LocalView {
         self.links.get(&host) == Some(&LinkState::Up)
     }
 }
-
-pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
-                                    `raftctl hosts rebuild` if they are lost";
 
 pub(super) const AWAITS_OPERATOR: &str = "the hosts have found no cluster to join, because they reach only each other, and none \
     has been in one. If the cluster is new or has lost all its disks, start all its hosts, and use `raftctl hosts rebuild` once. \

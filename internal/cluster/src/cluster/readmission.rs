@@ -12,7 +12,8 @@ use raft_core::id::NodeId;
 use raft_core::internal::cluster::{Holding, ReplicaView};
 use tokio::time::timeout;
 
-use super::local::{LocalContext, SLICE};
+use super::current::SLICE;
+use super::local::LocalContext;
 use super::messages::{Answer, LostVote};
 use crate::api::Problem;
 

@@ -13,7 +13,9 @@ use raft_core::id::GroupId;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
 
-use super::local::{LocalContext, NO_QUORUM, SLICE};
+use super::current::SLICE;
+use super::errors::NO_QUORUM;
+use super::local::LocalContext;
 use super::messages::{Answer, Question, Waits};
 use super::placement::{is_silent, needs_zone, without};
 use super::reserved;

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::current::SLICE;
 use super::errors::rejected;
-use super::local::{LocalContext, SLICE};
+use super::local::LocalContext;
 use super::state::{DirectoryData, ReservationStage};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, NewPlacedGroup};

@@ -12,7 +12,8 @@ use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 use raft_core::store::{StoreError, publish};
 
-use super::local::{LocalContext, SLICE};
+use super::current::SLICE;
+use super::local::LocalContext;
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
 use super::state::Phase;

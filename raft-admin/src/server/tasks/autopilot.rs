@@ -16,7 +16,7 @@ use crate::api::{HostReport, NodeReport};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, HostObservation, LOOK_EVERY, Pilot};
 use crate::erased::join_all;
 use crate::replicas::Replicas;
-use crate::server::events::News;
+use crate::server::event_texts::News;
 use crate::server::replica::ReplicaApi;
 use crate::server::state::Admin;
 use crate::server::survey::{ANSWER_WITHIN, survey};

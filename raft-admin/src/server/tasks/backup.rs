@@ -15,7 +15,7 @@ use crate::backup::marks::{Mark, MarkName, MarkWriter};
 use crate::backup::schedule::{Round, Schedule};
 use crate::cluster::HostState;
 use crate::replicas::Replicas;
-use crate::server::events::News;
+use crate::server::event_texts::News;
 use crate::server::state::Admin;
 
 /// The longest sleep between rounds, because the wall clock may be stepped.

@@ -13,8 +13,9 @@ use raft_core::internal::cluster::Holding;
 
 use super::task::{Round, SECOND, Task};
 use crate::api::Problem;
+use crate::cluster::current::SLICE;
 use crate::cluster::inbox::{Inbox, Inboxes};
-use crate::cluster::local::{LocalContext, SLICE};
+use crate::cluster::local::LocalContext;
 use crate::cluster::messages::{LostVote, Question};
 use crate::cluster::readmission::is_superseded;
 

@@ -8,10 +8,11 @@ use raft_core::id::GroupId;
 use raft_core::recover::{RecoveryPlan, plan};
 
 use super::next_steps::next_steps_on_hosts;
+use super::options::RecoverOptions;
 use super::resume::{resume, undo};
-use super::{
-    DRY_RUN, RecoverOptions, cannot_recover, check_complete, follow_or_join, force, membership,
-    not_recovered, preview, print, read, say_unless_json, would_follow,
+use super::steps::{
+    DRY_RUN, cannot_recover, check_complete, follow_or_join, force, membership, not_recovered,
+    preview, print, read, say_unless_json, would_follow,
 };
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::offline::hosted_salvage::Survivor;

@@ -5,7 +5,8 @@ use raft_core::id::LogIndex;
 use raft_core::recover::undo_restore;
 use raft_core::store::{ProtectiveStop, Stores};
 
-use super::{RecoverOptions, name, say_unless_json};
+use super::options::RecoverOptions;
+use super::steps::{name, say_unless_json};
 use crate::cli::failure::{Failure, OrFail};
 
 /// `--resume`: allows a node that has stopped to protect its data to start again.

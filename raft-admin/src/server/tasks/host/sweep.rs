@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::api::NodeReport;
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, DeadHosts, HostObservation, hosted};
 use crate::cluster::Directory;
-use crate::server::events::News;
+use crate::server::event_texts::News;
 use crate::server::tasks::membership::carry_out;
 
 /// The number of groups that one check handles.
