@@ -136,7 +136,7 @@ impl Raft {
     pub fn catching_up(&self) -> Vec<NodeId> {
         let mut members = Vec::from_iter(self.has_backlog().then_some(self.state.id));
         self.evidence_of_peers(|peer, evidence| {
-            members.extend(evidence.has_backlog.then_some(peer))
+            members.extend(evidence.has_backlog.then_some(peer));
         });
         members
     }

@@ -67,7 +67,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     let module = path.split(['/', '.']).next().unwrap_or(path);
     let Some((_, allowed)) = TABLE.iter().find(|(names, _)| names.contains(&module)) else {
         return vec![format!(
-            "{}:1: module `{module}` has no ring: give it one in raft-core/tests/it/tidy/rings.rs",
+            "{}:1: module `{module}` has no ring: give it one in tests/tidy/tests/it/rings.rs",
             source.path
         )];
     };

@@ -224,10 +224,8 @@ impl<D: Driver> Groups<D> {
         if self.lone.is_none() {
             replica.join_host(&self.settings.config, self.latencies.clone());
         }
-        let capabilities = recovered
-            .restore_check
-            .as_ref()
-            .map(|check| &check.capabilities);
+        let restore_check = recovered.restore_check.as_ref();
+        let capabilities = restore_check.map(|check| &check.capabilities);
         if capabilities.is_some_and(|machine| machine.replay.is_some()) {
             replica.raft_mut().note_sessions();
         }
@@ -259,10 +257,8 @@ impl<D: Driver> Groups<D> {
             restore_check: recovered.restore_check,
             command_versions: recovered.command_versions,
         };
-        (self.driver).log(LogJob::Attach(
-            key,
-            LogWriter::new(recovered.log, recovered.stable),
-        ));
+        let writer = LogWriter::new(recovered.log, recovered.stable);
+        self.driver.log(LogJob::Attach(key, writer));
 
         let pace = Pace {
             leads_bootstrap: (leads_bootstrap || origin.may_bootstrap_alone)
