@@ -16,8 +16,8 @@ use crate::state_machine::{RestoreCheck, StateMachineError};
 /// The size of the pieces in which a backup is checked.
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
-/// Takes every piece that `next` returns, through an empty one, and passes them to the check. `unreadable`
-/// turns the check's error into the caller's.
+/// Reads pieces from `next` until an empty one, and streams them through `check`. `unreadable`
+/// converts the check's error into the caller's error type.
 pub(crate) fn take_all<E: fmt::Display>(
     meta: &SnapshotMeta,
     check: Option<&RestoreCheck>,
@@ -41,7 +41,7 @@ pub(crate) fn pass_all<T, E: fmt::Display>(
     };
     let checked = catch_unwind(AssertUnwindSafe(|| check(&mut passing)));
 
-    // The error that has ended the data counts, whatever the check says about the incomplete data.
+    // A read error takes precedence over whatever the check says about the truncated data.
     if let Some(error) = passing.failed {
         return Err(error);
     }
@@ -59,8 +59,9 @@ pub(crate) fn pass_all<T, E: fmt::Display>(
     Ok(result)
 }
 
-/// Reads the next piece. It is full unless the data ends with it, and empty if the data has ended as
-/// announced. `read` describes the data so far.
+/// Reads the next piece of `bytes_max` bytes; only the last one is shorter. Returns an empty piece
+/// at the end, and fails if the size or checksum differs from `meta`. `read` accumulates the size
+/// and checksum so far.
 pub(crate) fn next_piece(
     data: &mut dyn Read,
     meta: &SnapshotMeta,

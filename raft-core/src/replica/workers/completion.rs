@@ -18,13 +18,15 @@ use crate::store::StoreError;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Completion {
-    /// Writes are durable, after this time of work.
+    /// Writes are durable. With the time that they took.
     Persisted(Persisted, Duration),
     /// The entries from this index on were read.
     Fetched(Reader, LogIndex, Vec<Entry>),
     /// The requested entries were purged.
     FetchPurged(Reader),
-    /// The requested entries do not exist. The number is that of the log's removals before the request.
+    /// The requested entries do not exist. The number counts the log's truncations and purges
+    /// before the request, so that the replica can tell whether a later one has removed the
+    /// entries.
     FetchMissing(Reader, u64, StoreError),
     /// The state machine has done all its jobs so far.
     Applied(Progress),
@@ -34,17 +36,20 @@ pub enum Completion {
     SnapshotTooLarge(String),
     /// The state machine cannot read this node's own snapshot. With the reason, as text.
     SnapshotUnloadable(String),
-    /// A state that is in no snapshot could not be given to the transport. With the reason, as text.
+    /// A state that was to be streamed to a member without a stored snapshot could not be given to
+    /// the transport. With the reason, as text.
     StateNotSent(Delivery, String),
     /// This node's own snapshot was not written, because the state has failed a check.
     CheckFailed(StateMachineError),
     /// The digest of a frozen state is computed, or has failed.
     Digested(Box<Digested>),
-    /// The copy that precedes a healing is durable at this path, or has failed for this reason.
+    /// The copy of a diverged state, which is saved before that state is replaced, is durable at
+    /// this path, or has failed for this reason.
     Copied(Result<String, String>),
-    /// The trial of a staged backup has ended.
+    /// The check that a received backup loads has ended.
     Tried(Tried),
-    /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.
+    /// The snapshot that was to be sent is a placeholder, which holds only a position. A full
+    /// snapshot has to be taken first.
     StateWanted(Delivery),
     /// A snapshot that was to be sent cannot be read, or does not exist.
     SnapshotUnreadable {
@@ -74,7 +79,7 @@ pub enum Completion {
 }
 
 impl Completion {
-    /// The end of an attempt to store a view.
+    /// The completion for the result of writing a snapshot.
     pub fn of_snapshot(taken: Result<SnapshotMeta, StateMachineError>) -> Self {
         match taken {
             Err(error) if error.is_corruption() => Self::CheckFailed(error),

@@ -1,4 +1,7 @@
 //! The jobs of the applier, and its reports.
+//!
+//! To *freeze* the state is to take a point-in-time view of it, which is written out later. A
+//! *restore* in the log is a backup that arrives in several entries (see `node/restore/mod.rs`).
 
 use std::ops::RangeInclusive;
 
@@ -26,21 +29,24 @@ pub enum Job {
     Restore(SnapshotMeta),
     /// Report whether the machine keeps its state on disk.
     LocateState,
-    /// Prepare the trial of a backup whose chunks are all applied.
+    /// Prepare the check that a backup loads (its *trial*), once all its chunks are applied.
     PrepareTrial(Box<TrialRequest>),
-    /// Freeze the machine's state.
+    /// Freeze the state for a full snapshot.
     TakeSnapshot,
-    /// As `TakeSnapshot`, if a placeholder is enough.
+    /// As `TakeSnapshot`, but only to purge the log, so that a durable state machine may record
+    /// just its position.
     SnapshotForPurge,
     /// Freeze the state for a member, because the disk has no room for a snapshot.
     FreezeForMember(Box<Delivery>),
-    /// Measure a database that has no state of its group yet. The group has this bootstrap id.
+    /// Compute the size, checksum and digest of a database that has no state of its group yet, so
+    /// that the voters can compare theirs. With the group's bootstrap id.
     Measure(Option<FoundingId>),
-    /// Take that database for the group's first state, and freeze it as soon as the bootstrap is applied.
+    /// Accept the state machine's database as the group's first state, and freeze it for a snapshot
+    /// as soon as the bootstrap is applied.
     Adopt,
     /// Report whether the machine has a digest.
     ProbeDigest,
-    /// Freeze the state for the copy that precedes a healing.
+    /// Freeze a diverged state, to save a copy before it is replaced.
     FreezeCopy,
     /// Freeze the state for a digest, right after a job that has taken or restored a snapshot.
     DigestSnapshot,
@@ -59,15 +65,17 @@ pub struct Progress {
     pub restored: usize,
     /// The machine's responses, in the order of their indexes.
     pub responses: Vec<(LogId, Bytes)>,
-    /// Views to be written out; `None` for a request before any entry was applied.
+    /// The views to write as snapshots. `None` for a request that could not be served, for example
+    /// because no entry was applied yet.
     pub frozen: Vec<Option<Frozen>>,
     /// The answers to [`Job::FreezeForMember`].
     pub unstored: Vec<UnstoredState>,
     /// Backups that have become the state.
     pub replaced: Vec<Replaced>,
-    /// Whether the requested snapshot has to wait for the end of a restore.
+    /// Whether the requested snapshot could not be frozen at once, usually because a restore has
+    /// not ended.
     pub is_delayed: bool,
-    /// Set if entries of a verification were applied, or if the applier has halted.
+    /// Set if there are results for a verification or a healing, or if the applier has halted.
     pub verification: Option<Box<AppliedEntries>>,
     /// The answer to [`Job::LocateState`].
     pub is_on_disk: Option<bool>,
@@ -83,7 +91,7 @@ pub struct OpenRestore {
     pub(crate) restore: Unfinished,
     /// The disk space that it still needs on this node, in bytes.
     pub(crate) needed_bytes: u64,
-    /// Its trial, if one was requested.
+    /// The check that the backup loads, if one was requested.
     pub(crate) trial: Option<Box<Trial>>,
 }
 
@@ -107,7 +115,7 @@ impl Job {
     }
 }
 
-/// Whether the entry may need more than the machine.
+/// Whether the entry may end a restore. Applying it then also reads the log and writes a snapshot.
 fn may_end_restore(entry: &Entry) -> bool {
     let part = entry.payload().as_restoration();
     part.is_some_and(Restoration::is_end)
@@ -132,7 +140,8 @@ pub struct Delivery {
 #[derive(Debug)]
 pub struct UnstoredState {
     pub(crate) delivery: Delivery,
-    /// Two views of it: one to measure, and one to send. `None` if no snapshot may be taken now.
+    /// Two views of the state: one to compute its size and checksum, and one to send. `None` if no
+    /// snapshot may be taken now.
     pub(crate) views: Option<(Frozen, SnapshotView)>,
 }
 
@@ -141,8 +150,9 @@ pub struct UnstoredState {
 pub struct Replaced {
     /// The snapshot that the backup has become.
     pub meta: SnapshotMeta,
-    /// Whether this is also the snapshot that was requested meanwhile.
+    /// Whether this snapshot also serves a request that has waited for the end of the restore.
     pub ends_delay: bool,
-    /// Set if the log jumps to the snapshot. No entry between this index and the jump has changed the state.
+    /// Set if the log skips ahead to the snapshot's index (see `consensus/snapshot/jump.rs`). No
+    /// entry between this index and that jump has changed the state.
     pub jumps_after: Option<LogIndex>,
 }

@@ -25,9 +25,11 @@ pub(super) struct SnapshotLoad<R> {
     read_bytes: u64,
     /// The value of `read_bytes` from which the clock is read again.
     next_look: u64,
-    /// Has started with the load.
+    /// Measures the time since the load began.
     clock: Clock,
+    /// The earliest time of the next log line.
     next_line: Timestamp,
+    /// Whether a line about this load was logged, so that its end is logged too.
     is_logged: bool,
 }
 
@@ -50,7 +52,7 @@ impl<R> SnapshotLoad<R> {
         load
     }
 
-    /// The machine has the state of the snapshot.
+    /// Logs the end of the load, if the load was slow or was logged before.
     pub(super) fn end(self) {
         let took = self.clock.awake().since(Timestamp::ZERO);
         if self.is_logged || took >= LOG_EVERY {
@@ -87,7 +89,8 @@ impl<R: Read> Read for SnapshotLoad<R> {
     }
 }
 
-/// Follows a state machine until it has applied the entries that were committed when it began.
+/// Logs the progress of a state machine until it has applied the entries that were committed when
+/// it began.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayProgress {
     /// The last of those entries. Zero while the machine is idle.

@@ -11,14 +11,16 @@ use crate::checkpoint::store::NodeSnapshots;
 use crate::state_machine::RestoreCheck;
 use crate::store::{SnapshotStore as _, StoreError};
 
+/// The parts of a replica that its handles may use while it runs.
 pub(crate) struct Loan(RwLock<LentParts>);
 
 enum LentParts {
     Running {
         snapshots: Arc<NodeSnapshots>,
-        /// It may contain anything of the state machine.
+        /// May own any resource of the state machine, such as a lock.
         restore_check: Option<RestoreCheck>,
     },
+    /// The replica has stopped, and only the last size of its files remains.
     Measured {
         stored_bytes: Option<u64>,
     },

@@ -34,13 +34,13 @@ pub struct LogRead {
 /// A read for the core.
 #[derive(Debug)]
 pub struct Fetch {
-    /// The one who needs the entries.
+    /// The part of the core that needs the entries.
     pub reader: Reader,
     /// The indexes of the entries.
     pub range: IndexRange,
     /// The read may end early at this size.
     pub bytes_max: usize,
-    /// The number of times that the log had lost entries when this was requested.
+    /// The number of truncations and purges of the log before this read was requested.
     pub(crate) removals: u64,
 }
 

@@ -47,14 +47,16 @@ impl LogWriter {
         Self { log, stable }
     }
 
-    /// Makes a batch of writes durable, in order. After an error nothing is repeated (rule 4).
+    /// Makes a batch of writes durable, in order. A failed write or fsync is never retried, because
+    /// it is unknown what has reached the disk.
     ///
     /// # Errors
     /// The error of the store. The node must stop.
     pub fn perform(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
         let mut persisted = Persisted::default();
 
-        // The stores must be empty when their epoch changes, so that is done between two writes.
+        // The stores must be empty when their recovery epoch changes, so split the batch there, and
+        // store the epoch between the two parts.
         for part in batch.split_inclusive(|write| write.epoch.is_some()) {
             let written = self.write(part, false)?;
             persisted.through = written.through;
@@ -66,7 +68,8 @@ impl LogWriter {
         Ok(persisted)
     }
 
-    /// As [`LogWriter::perform`], in a host. The writes are durable only after its next commit.
+    /// As [`LogWriter::perform`], but without an fsync. The writes are durable only after the
+    /// host's next group commit, which covers all its replicas.
     pub(crate) fn stage(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
         self.write(batch, true)
     }

@@ -1,5 +1,5 @@
-//! Finds the snapshot from which a subscription replays the session table. Runs on the snapshot thread, so that no snapshot
-//! is removed meanwhile.
+//! Finds the snapshot from which a subscription rebuilds the session table (see
+//! `shared_replay.rs`). Runs on the snapshot thread, so that no snapshot is removed meanwhile.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -22,12 +22,14 @@ use crate::store::{SnapshotStore, StoreError};
 pub(crate) struct ReplayStart {
     /// The snapshot must end at one of these indexes.
     pub(crate) within: Range<LogIndex>,
+    /// Loads the session table from a snapshot's data.
     pub(crate) begin: BeginReplay,
     pub(crate) replays: Arc<Replays>,
     pub(crate) reply: oneshot::Sender<Started>,
 }
 
-/// The index after which the replay continues, the restore that is open there, and the replay.
+/// The index after which the replay continues, the backup restore that is in progress there, and
+/// the replayed table.
 pub(crate) type Started = Result<(LogIndex, Gathering, Arc<SharedReplay>), SubscriptionError>;
 
 impl ReplayStart {

@@ -1,6 +1,6 @@
-//! Lets the subscriptions of a replica share one copy of the session table (rule 400). A
-//! subscription must skip the retries that the session layer did not apply, and only a replay of
-//! that table tells which ones those are.
+//! Lets the subscriptions of a replica share one copy of the session table. A subscription must
+//! skip the retries that the session layer did not apply, and only a *replay* of the log on that
+//! table tells which ones those are.
 //!
 //! The subscription that is furthest ahead advances the table, and records the commands that were not applied. Those behind it
 //! only look that up. A second copy exists only while a subscription is outside the range of the first.
@@ -28,7 +28,7 @@ struct Decisions {
     table: Box<dyn Replay>,
     /// The range begins after this index.
     after: LogIndex,
-    /// The last entry that the table has taken.
+    /// The last entry that was replayed on the table, which ends the range.
     through: LogIndex,
     /// The entries in the range whose commands were not applied, in rising order.
     skipped: VecDeque<LogIndex>,
@@ -38,7 +38,7 @@ struct Decisions {
 pub(crate) enum Decision {
     Applied(Bytes),
     Skipped,
-    /// The range begins later by now.
+    /// The entry is before the range, so its decision is no longer known.
     Forgotten,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Decision {
 const SKIPPED_MAX: usize = 1 << 17;
 
 impl Replays {
-    /// Adds a table that has taken the log through `after`.
+    /// Adds a table that reflects the log through `after`.
     pub(crate) fn add(&self, after: LogIndex, table: Box<dyn Replay>) -> Arc<SharedReplay> {
         let replay = Arc::new(SharedReplay(RwLock::new(Decisions {
             table,
@@ -61,7 +61,8 @@ impl Replays {
         replay
     }
 
-    /// The replay that can go on after `taken`, and is furthest ahead. All subscriptions that it suits choose the same one.
+    /// Of the replays whose range contains `taken`, the one that is furthest ahead. So
+    /// subscriptions at the same position all choose the same one.
     pub(crate) fn covering(&self, taken: LogIndex) -> Option<Arc<SharedReplay>> {
         let all = self.0.lock();
         all.iter()
@@ -73,7 +74,8 @@ impl Replays {
 }
 
 impl SharedReplay {
-    /// Decides about an entry. The caller has passed the entry before it, or has got this replay for that.
+    /// Returns whether the command in `entry` was applied. The caller must have passed the previous
+    /// entry to this replay, or have chosen this replay for that position.
     pub(crate) fn take(&self, entry: &Entry) -> Result<Decision, String> {
         // All but the first subscription only look the decision up, and need not wait for each other.
         if let Some(decision) = self.0.read().look_up(entry) {
@@ -87,7 +89,7 @@ impl SharedReplay {
         }
     }
 
-    /// The end of the range, if this replay can go on after `taken`.
+    /// The end of the range, if the range contains `taken`.
     fn end_from(&self, taken: LogIndex) -> Option<LogIndex> {
         let decisions = self.0.read();
         let range = decisions.after..=decisions.through;
@@ -96,7 +98,7 @@ impl SharedReplay {
 }
 
 impl Decisions {
-    /// `None` if the table has not taken the entry yet.
+    /// The recorded decision. `None` if the entry has not been replayed yet.
     fn look_up(&self, entry: &Entry) -> Option<Decision> {
         let index = entry.index();
         if index > self.through {

@@ -1,5 +1,8 @@
 //! Writes a frozen state to the snapshot store, and opens snapshots for members. A write may take
 //! long, so it runs beside the applier, and gives up if the node stops or the disk runs full.
+//!
+//! A *placeholder* is a snapshot that records only the position of a durable state machine. It lets
+//! the log be purged, but cannot be sent to a member.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +41,8 @@ impl<'a> SnapshotKeeper<'a> {
         Self { free_min, ..self }
     }
 
-    /// Whether a write was given up for that reason. The state machine may have replaced the error.
+    /// Whether a write was given up for lack of disk space. The returned error may not show that,
+    /// because the state machine may have replaced it.
     pub(crate) fn has_lacked_room(&self) -> bool {
         self.has_lacked_room.load(Ordering::Relaxed)
     }
@@ -178,7 +182,8 @@ impl<'a> SnapshotKeeper<'a> {
         Ok(out.flush()?)
     }
 
-    /// The machine writes these files itself, so they cannot be measured while they grow.
+    /// Checks the disk space in advance for files that the state machine writes itself, because
+    /// they cannot be watched while they grow.
     fn check_files_fit(&self, view: &SnapshotView) -> io::Result<()> {
         let written = match view.body() {
             Body::Checkpoint(checkpoint) => checkpoint.copied_bytes()?,

@@ -8,13 +8,15 @@
 //!                           a placeholder is frozen   and stored, so the log before it is purged
 //! ```
 //!
-//! A placeholder snapshot never leaves its node, so unlike other snapshots it may end within a
-//! restore. It names the spool, and says how much of the backup is there. But no member can be sent
-//! a snapshot until the restore ends, and a group that needs such a member for its quorum would be
-//! stuck. So entries are purged only if every voter has them. The leader announces that with an
-//! empty chunk, which covers all entries through the previous empty one.
+//! A *placeholder* is a snapshot that records only the position of a durable state machine. It
+//! never leaves its node, so unlike other snapshots it may end within a restore. It names the
+//! spool, and says how much of the backup is there. But no member can be sent a snapshot until the
+//! restore ends, and a group that needs such a member for its quorum would be stuck. So entries are
+//! purged only if every voter has them. The leader announces that with an empty chunk, which covers
+//! all entries through the previous empty one.
 //!
-//! An error costs nothing until the trial of the backup: the chunks stay in the log, and the next one tries again.
+//! A failed write to the spool is harmless until the whole backup is checked (`trial.rs`): the
+//! chunks stay in the log, and the write is retried with the next chunk.
 
 use std::io;
 use std::sync::Arc;
@@ -32,18 +34,20 @@ use crate::restoration::Unfinished;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::store::{LogReader, StoreError};
 
-/// One restore, as far as it is outside the log.
+/// The progress of moving one backup from the log to its spool.
 pub(crate) struct Spooling {
     snapshots: Arc<NodeSnapshots>,
-    /// The restore, as of its begin.
+    /// The restore as it was when spooling began. Its count of received bytes is not updated.
     restore: Unfinished,
     form: BackupKind,
+    /// The part that was written.
     written: BackupPrefix,
     /// The part that is durable.
     synced: BackupPrefix,
-    /// The placeholder that waits for the next empty chunk.
+    /// The placeholder that is frozen, and is stored at the next empty chunk.
     pub(super) frozen: Option<Frozen>,
-    /// Whether the machine has answered with a different view than a placeholder.
+    /// Whether the state machine gave no usable placeholder when asked, so that it is not asked
+    /// again.
     pub(super) has_no_placeholders: bool,
 }
 
@@ -55,11 +59,12 @@ struct BackupPrefix {
 }
 
 enum BackupKind {
-    /// No manifest was found yet.
+    /// Too few bytes have arrived to tell whether the backup has a checkpoint's manifest.
     Unknown(Search),
     /// The backup is not a checkpoint, so it stays in the log.
     Stream,
-    /// A placeholder names the spool with this number, which is not open yet.
+    /// After a restart: the backup is a checkpoint, and its spool has this number but is not open
+    /// yet.
     Named(u64),
     Spool(Spool),
 }
@@ -96,7 +101,7 @@ impl Spooling {
         }
     }
 
-    /// Whether its restore is the one that has not ended.
+    /// Whether this spool belongs to the restore that is in progress.
     pub(super) fn is_open(&self, gathering: &Gathering) -> bool {
         gathering
             .open
@@ -113,7 +118,8 @@ impl Spooling {
         (!matches!(self.form, BackupKind::Stream)).then_some(lacking)
     }
 
-    /// Takes the chunk in the entry `index`, after the chunks before it that are only in the log.
+    /// Writes the chunk of the entry `index`. First writes any earlier chunks that are still only
+    /// in the log.
     pub(super) fn add(
         &mut self,
         log: &mut dyn LogReader,
@@ -152,7 +158,8 @@ impl Spooling {
         stored.transpose()
     }
 
-    /// The backup, whose chunks are all before the entry `end`. `None` if it is not a checkpoint.
+    /// Opens the complete backup for reading. All its chunks are before the entry `end`. `None` if
+    /// it is not a checkpoint.
     pub(super) fn staged(
         &mut self,
         log: &mut dyn LogReader,
@@ -197,7 +204,7 @@ impl Spooling {
         }
     }
 
-    /// Takes the chunks before the entry `end` from the log.
+    /// Copies the missing chunks before the entry `end` from the log.
     fn catch_up(&mut self, log: &mut dyn LogReader, end: LogIndex) -> Result<(), StoreError> {
         if matches!(self.form, BackupKind::Stream) {
             return Ok(());

@@ -1,9 +1,10 @@
 //! Checks that a backup could become this member's state, without touching the current state. A
 //! backup that fails only at the switch would stop every member.
 //!
-//! A backup is staged when all of it is in the member's log or spool. A trial checks the disk space that the switch
-//! needs, reads the backup back, and passes it to the state machine's check. It runs beside the applier, so commands
-//! are applied meanwhile. It stores nothing, and a restart does not repeat it.
+//! A backup is *staged* when all of it is in the member's log or spool (`spooling.rs`). This check,
+//! its *trial*, verifies the disk space for switching to the backup, reads the backup back, and
+//! passes it to the state machine's check. It runs beside the applier, so commands are applied
+//! meanwhile. It stores nothing, and a restart does not repeat it.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -34,7 +35,8 @@ pub struct TrialRequest {
     pub(crate) begin: LogId,
     pub(crate) backup: SnapshotMeta,
     pub(crate) disk_reserve: u64,
-    /// The trial is given up when this has no owner.
+    /// The replica holds the strong reference while it wants the result. Dropping that cancels the
+    /// trial.
     pub(crate) interest: Weak<()>,
 }
 
@@ -154,7 +156,7 @@ struct Chunks {
     log: SharedLog,
     backup: Backup,
     unread: Range<LogIndex>,
-    /// The data of the entries that were read last. None is empty.
+    /// The unread data of the last entries from the log. No piece is empty.
     pieces: VecDeque<Bytes>,
 }
 

@@ -1,4 +1,8 @@
-//! Follows a backup that arrives in the log: spools its chunks, prepares its trial, and replaces the state at its end.
+//! Handles a backup that is being restored through the log. `node/restore/mod.rs` has the steps.
+//!
+//! As its chunks are applied, they may move to a *spool* outside the log (`workers/spooling.rs`). A
+//! *trial* then checks that the backup loads (`workers/trial.rs`), and the last entry of the
+//! restore replaces the state machine's data.
 
 use std::sync::Arc;
 
@@ -20,7 +24,7 @@ use crate::state_machine::{RestoreCheck, SnapshotView, StateMachineError};
 use crate::store::StoreError;
 
 impl Applier {
-    /// The machine's check of a backup.
+    /// The state machine's function for checking that a backup loads, if it has one.
     pub(crate) fn restore_check(&mut self) -> Result<Option<RestoreCheck>, StopReason> {
         self.call(|machine| Ok(machine.restore_check()))
     }
@@ -30,8 +34,9 @@ impl Applier {
         self.gathering.is_open()
     }
 
-    /// Spools backups, if the machine has a directory and a thread for that. `resumed` is the restore within which
-    /// the node's snapshot ends, with the index of that end.
+    /// Enables spooling if the state machine has a checkpoint directory and its own thread. If the
+    /// node's snapshot ends in the middle of a restore, `resumed` has that restore and the
+    /// snapshot's last index.
     pub(crate) fn spool_into(
         &mut self,
         snapshots: &Arc<NodeSnapshots>,
@@ -48,8 +53,8 @@ impl Applier {
             .filter(|spool| spool.is_open(&self.gathering));
     }
 
-    /// Whether a backup of a checkpoint is moved out of the log while it arrives, and so needs disk
-    /// space only once.
+    /// Whether a backup in checkpoint format is moved out of the log while it arrives, and so needs
+    /// disk space only once.
     pub(crate) fn spools(&self) -> bool {
         self.spools.is_some()
     }
@@ -94,7 +99,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Removes the spool of a restore that is over, and has not become the state.
+    /// Removes the spool of a restore that has ended without replacing the state.
     pub(super) fn drop_stale_spool(&mut self) {
         if let Some(stale) = self
             .spooling
@@ -104,7 +109,8 @@ impl Applier {
         }
     }
 
-    /// The trial of `restore`, if one was requested. Blocks only if the machine may.
+    /// Prepares the check that the backup of `restore` loads, if that check was requested. Blocks
+    /// only if the state machine may block.
     pub(super) fn prepare_trial(
         &mut self,
         restore: Unfinished,
@@ -118,7 +124,9 @@ impl Applier {
         };
 
         let check = self.restore_check()?;
-        // Besides the snapshot: a new database, which may pass through the journal of the old one.
+        // The disk space for switching to the backup, in multiples of its size. Besides the
+        // snapshot, a state machine on disk writes a new database, which may pass through the
+        // journal of the old one.
         let copies = match (self.has_directory, self.is_on_disk()?) {
             (true, _) => 2,
             (false, true) => 3,
@@ -155,7 +163,8 @@ impl Applier {
         spooled.unwrap_or(rest.saturating_add(whole))
     }
 
-    /// Applies the entry `end`, from which on `backup` is the state. May block.
+    /// Applies `end`, the last entry of a restore: stores `backup` as a snapshot, and loads it into
+    /// the state machine. May block.
     pub(super) fn replace(
         &mut self,
         end: &Entry,
@@ -190,8 +199,9 @@ impl Applier {
                 });
                 Ok(())
             }
-            // A leader has sent a later state, which will be given to the machine. Until then the machine
-            // lacks this backup, and must not apply further entries.
+            // A later snapshot from the leader has replaced the chunks in the log, and will be
+            // given to the state machine. Until then the machine lacks this backup, and must not
+            // apply further entries.
             Err(StoreError::Purged { .. }) => {
                 self.is_overtaken = true;
                 Ok(())

@@ -13,7 +13,8 @@ use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Fuse, StateMachine};
 
 impl Applier {
-    /// Takes a snapshot of a machine that has applied nothing. `None` unless the machine wants its first state stored. May block.
+    /// Serializes a state machine that has applied nothing. `None` unless the machine wants its
+    /// first state stored in the log. May block.
     ///
     /// # Errors
     /// The reason why there is no snapshot. The machine is unchanged, so the node can continue.
@@ -29,7 +30,8 @@ impl Applier {
         Ok(Some(bytes.into()))
     }
 
-    /// Takes the `part` in `entry`, and restores the state if that is complete.
+    /// Collects the `part` of the first state in `entry`. After the last part, loads that state
+    /// into the state machine.
     #[cold]
     pub(super) fn take_first_state(
         &mut self,
@@ -39,10 +41,11 @@ impl Applier {
     ) -> Result<(), StopReason> {
         let mut beginning = self.beginning.take().unwrap_or_default();
         if part.offset == 0 {
-            // A later leader has begun again.
+            // The first part. A later leader may have started over, so drop any earlier parts.
             beginning.gathered.clear();
         } else if part.offset != beginning.gathered.len() as u64 {
-            // A member that skips these entries has sent a snapshot from between them.
+            // The earlier parts are missing: this node has installed a snapshot that ends between
+            // two parts, from a member that skips these entries.
             return Ok(());
         }
 
@@ -53,7 +56,8 @@ impl Applier {
             return Ok(());
         }
 
-        // Also the leader restores it, so that all members lack whatever the snapshot leaves out.
+        // The leader loads the state too, so that whatever the snapshot leaves out is missing on
+        // all members alike.
         self.restore_first_state(&beginning.gathered)
             .inspect_err(|_| {
                 // A replica that now waits for an upgrade has not applied this entry.
@@ -78,7 +82,8 @@ impl Applier {
         self.tell_membership()
     }
 
-    /// Whether the last applied entry is a part of the first state that is not the last. A snapshot would lose those parts.
+    /// Whether the last applied entry is a part of the first state, and more parts follow. A
+    /// snapshot taken now would lose the collected parts.
     pub(super) fn is_within_first_state(&self) -> bool {
         self.beginning.as_ref().is_some_and(|beginning| {
             !beginning.gathered.is_empty()
@@ -86,7 +91,7 @@ impl Applier {
         })
     }
 
-    /// Frees the parts of a first state if the log has continued without its end.
+    /// Frees the collected parts of a first state if the log has continued without the rest.
     #[inline]
     pub(super) fn end_beginning_if_passed(&mut self) {
         let applied = self.position.last.id.index;

@@ -1,5 +1,6 @@
-//! Saves a copy of a diverged state before a healing replaces it, because it may hold data that the
-//! operator wants back. Also freezes the state for the digests that check a healing.
+//! Saves a copy of a diverged state before the leader's snapshot replaces it (a *healing*, see
+//! `handlers/healing.rs`), because it may hold data that the operator wants back. Also freezes the
+//! state for the digests that check a healing.
 
 use std::fs::{self, File};
 use std::io::BufWriter;
@@ -20,9 +21,10 @@ use crate::store::{create_directory, publish};
 pub struct CopyOrder {
     /// The state.
     pub view: SnapshotView,
-    /// The first comparison of the group's current report. Only copies of that report are ever deleted.
+    /// The index of the first comparison in the group's current report of healings. It is part of
+    /// the file name, and only copies with the same index are ever deleted.
     pub since: LogIndex,
-    /// The copies that the report names, which stay.
+    /// The paths of the earlier copies that the report names. They are not deleted.
     pub spared: Vec<String>,
 }
 
@@ -30,7 +32,8 @@ pub struct CopyOrder {
 const FOLDER: &str = "replaced";
 
 impl Applier {
-    /// Freezes the whole state, with its position. That fails within a restore, which is about to replace it anyway.
+    /// Freezes the whole state for a copy, with its last index. While a backup is being restored,
+    /// which is about to replace the state anyway, the view is one that fails.
     #[cold]
     pub(super) fn freeze_copy(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         self.flush(progress)?;
@@ -56,6 +59,7 @@ impl Applier {
         Ok(())
     }
 
+    /// Reports whether the state machine implements `digest_view`.
     #[cold]
     pub(super) fn probe_digest(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         let job = self.digest_job(self.position.last.id)?;
@@ -84,24 +88,24 @@ impl CopyOrder {
         let checksum = out.digest.checksum;
         drop(out);
         if let Err(error) = written {
-            // The next attempt overwrites a file that stays.
+            // If the removal fails, the next attempt overwrites the file.
             let _ = fs::remove_file(&aside);
             return Err(error);
         }
 
-        // The content names the file, so no copy takes the place of a different one.
+        // The name contains the checksum, so a copy never overwrites one with different content.
         let prefix = format!("g{}.diverged-{}.", group.get(), self.since);
         let copy = folder.join(format!("{prefix}{checksum:08x}"));
         publish(&aside, &copy).map_err(StateMachineError::new)?;
 
-        // Only the names count, because the data directory may have moved.
+        // Compare only the file names, because the data directory may have moved.
         let kept = self.spared.iter().map(Path::new).chain([copy.as_path()]);
         let kept = Vec::from_iter(kept.filter_map(Path::file_name));
         for file in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let name = file.file_name();
             if name.to_string_lossy().starts_with(&prefix) && !kept.contains(&name.as_os_str()) {
                 tracing::warn!(%group, copy = %file.path().display(), "removing a copy, because a member keeps only its first and its latest ones");
-                // The next copy removes a file that stays.
+                // If the removal fails, it is tried again after the next copy.
                 let _ = fs::remove_file(file.path());
             }
         }

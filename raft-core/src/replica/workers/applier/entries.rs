@@ -19,6 +19,7 @@ impl Applier {
         self.kept = kept;
     }
 
+    /// Applies `entries`. Commands are only collected in `batch`, until the next `flush`.
     pub(super) fn take(
         &mut self,
         entries: &[Entry],
@@ -41,7 +42,9 @@ impl Applier {
                     self.spool(entry, progress)?;
                 }
                 Gathered::Incomplete(reason) => self.pass(entry, reason, progress)?,
-                // A jump needs its snapshot, whatever the machine has.
+                // The end of a restore that the state machine has already applied is skipped,
+                // unless it makes the log jump to a later index: a jump always needs its snapshot
+                // (see `consensus/snapshot/jump.rs`).
                 Gathered::Whole(_) if entry.landing().is_none() && self.has_kept(entry)? => {
                     self.pass(entry, "", progress)?;
                 }
@@ -59,7 +62,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Takes `entry`, which is one of `entries` and belongs to no restore.
+    /// Applies `entry`, which is one of `entries` and is not part of a backup restore.
     fn take_one(
         &mut self,
         entry: &Entry,
@@ -83,7 +86,8 @@ impl Applier {
                     command = self.call(|machine| Ok(machine.upgrade_first_format(command)))?;
                 }
                 if self.batch.is_empty() {
-                    // The buffer stays, and most groups of a host apply one command at a time.
+                    // Allocate little: the buffer is kept, and most groups of a host apply one
+                    // command at a time.
                     self.batch.reserve_exact(1);
                 }
                 self.batch.push(Committed { id, time, command });
@@ -100,8 +104,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Takes an entry that changes no state, and answers its proposer. For a part of a restore, a `response` that is not
-    /// empty says why the restore cannot complete.
+    /// Advances past an entry that changes no state, and answers its proposer with `response`. For
+    /// a part of a backup restore, a non-empty `response` says why the restore cannot complete.
     fn pass(
         &mut self,
         entry: &Entry,
@@ -116,7 +120,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Whether the machine has applied this command before the log was lost.
+    /// Whether the state machine had already applied this entry before the log was lost. Fails if
+    /// it had applied a different entry at that index.
     fn has_kept(&mut self, entry: &Entry) -> Result<bool, StopReason> {
         let Some(kept) = self.kept else {
             return Ok(false);

@@ -1,5 +1,7 @@
-//! Measures a user's database that has no state of its group yet, and adopts it if the group
-//! chooses it. `replica/handlers/first_state.rs` has the protocol.
+//! Handles a state machine whose database may hold data from before the group. *Measuring* computes
+//! the size, checksum and digest by which the voters compare their databases. If the group chooses
+//! this one, the replica *adopts* it as the first state. `replica/handlers/first_state.rs` has the
+//! protocol.
 
 use std::sync::atomic::AtomicBool;
 
@@ -50,8 +52,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Takes the database for the state before the first command. It becomes a snapshot at [`BOOTSTRAP`], before a restore could
-    /// hold snapshots up.
+    /// Accepts the database as the group's state before the first command. Requests a snapshot of
+    /// it at [`BOOTSTRAP`], before a backup restore could block snapshots.
     #[cold]
     pub(super) fn adopt(&mut self) -> Result<(), StopReason> {
         if let Some(ownership) = &self.ownership {

@@ -1,7 +1,8 @@
 //! The only caller of the state machine. It performs the replica's [jobs](super::jobs) in order: on
 //! the apply thread, or on the event loop for a state machine that never blocks.
 //!
-//! `entries` is the path of an ordinary command. The other files have the rarer jobs.
+//! `entries` is the path of an ordinary command. The other files have the rarer jobs. To *freeze*
+//! the state is to take a point-in-time view of it, which is written out later.
 
 mod backups;
 mod beginning;
@@ -47,26 +48,36 @@ pub struct Applier {
     pub(crate) snapshots: Arc<dyn SnapshotStore>,
     /// The log, from which the chunks of a backup are read.
     log: SharedLog,
+    /// Tracks the backup that is being restored through the log, if there is one.
     pub(super) gathering: Gathering,
     /// Whether the machine has a directory for checkpoints.
     has_directory: bool,
-    /// The trial that one of the current jobs has requested.
+    /// A pending request to check that a received backup loads, without changing the state (see
+    /// `workers/trial.rs`).
     trial: Option<Box<TrialRequest>>,
-    /// Set if a backup that is a checkpoint is moved out of the log while it arrives.
+    /// The store in which backups are spooled: moved out of the log while they arrive (see
+    /// `workers/spooling.rs`). `None` if this state machine cannot spool.
     spools: Option<Arc<NodeSnapshots>>,
+    /// The progress of spooling the backup that is being restored.
     spooling: Option<Box<Spooling>>,
-    /// Whether a requested snapshot has to wait for the end of a restore.
+    /// Whether a snapshot was requested and is not frozen yet. It waits until `first_snapshot` is
+    /// applied, and while a backup restore is unfinished, `is_overtaken` is set, or the first state
+    /// has arrived only in part.
     pub(crate) is_delayed: bool,
-    /// Whether a placeholder is enough for that snapshot.
+    /// Whether the requested snapshot only serves to purge the log, so that a durable state machine
+    /// may record just its position (a *placeholder* snapshot).
     pub(super) is_for_purge: bool,
-    /// That snapshot also waits until this index is applied.
+    /// No requested snapshot is frozen before this index is applied. Zero unless the state
+    /// machine's database was adopted as the group's first state.
     pub(super) first_snapshot: LogIndex,
-    /// Set until a machine in memory has the first state of its group.
+    /// The parts of the group's first state (its state before any command, see `beginning`) that
+    /// were received so far, while that state arrives in several entries. Otherwise `None`.
     pub(super) beginning: Option<Box<Beginning>>,
-    /// Set if the machine's database may be older than the replica.
+    /// Checks that a user's database belongs to this replica and group, because the database may be
+    /// older than the replica. `None` for any other state machine.
     pub(crate) ownership: Option<Arc<Ownership>>,
-    /// Whether a later state has replaced a backup in the log. Nothing is applied until that state is
-    /// restored.
+    /// Whether a later snapshot from the leader has replaced a backup's chunks in the log before
+    /// they could be loaded. Nothing is applied until that snapshot is restored.
     pub(crate) is_overtaken: bool,
     /// Commands for the next call of the machine.
     batch: Vec<Committed>,
@@ -81,23 +92,25 @@ pub struct Applier {
     pub(crate) command_version: u16,
     /// The build of this process, if it is known.
     pub(crate) build: Option<BuildId>,
-    /// Whether an entry that the machine cannot understand only halts the applier (`outdated`).
+    /// Whether an entry that the state machine cannot understand makes the applier halt and wait
+    /// for an upgrade, instead of stopping the node (see `outdated`).
     pub(super) may_wait: bool,
-    /// The entry at which it has halted, and the reason, as text.
+    /// Set once the applier has halted: a message that names the entry and the reason.
     pub(crate) unknown_entry: Option<Box<str>>,
 }
 
 /// The parts of the group's first state, while they arrive in the log.
 #[derive(Debug, Default)]
 pub(super) struct Beginning {
-    /// The parts so far of a state that has several.
+    /// The concatenated data of the parts so far.
     pub(super) gathered: Vec<u8>,
     /// The entry with the last of those parts, or zero.
     pub(super) gathered_through: LogIndex,
 }
 
 impl Applier {
-    /// `gathering` has seen the entries between the machine's last snapshot and `position`.
+    /// Creates an applier for a state machine at `position`. `gathering` must have seen the entries
+    /// between the machine's last snapshot and `position`.
     pub fn new(
         machine: Box<dyn StateMachine>,
         (position, gathering): (Position, Gathering),
@@ -224,7 +237,8 @@ impl Applier {
         }
     }
 
-    /// Whether the machine's state is later than the position.
+    /// Whether the state machine has already applied entries beyond `position`, because it has
+    /// survived the loss of the log.
     pub(super) fn is_ahead(&self) -> bool {
         let position = self.position.last.id.index;
         self.kept.is_some_and(|kept| position < kept.index)

@@ -1,4 +1,5 @@
-//! Halts the applier at an entry that its program cannot understand (rule 305).
+//! Halts the applier at an entry that this program is too old to understand. The node keeps its log
+//! and its vote, and waits for an upgrade (see `handlers/outdated.rs`).
 //!
 //! The machine may have applied a part of its last batch, and its session table may be ahead of it. So it is never called
 //! again: the next start continues from its last snapshot or transaction.
@@ -14,7 +15,8 @@ impl Applier {
         self.may_wait = true;
     }
 
-    /// Whether it has met such an entry. Its position may then be ahead of the machine.
+    /// Whether the applier has halted at an entry that it cannot understand. Its position may then
+    /// be ahead of the state machine.
     pub fn is_outdated(&self) -> bool {
         self.unknown_entry.is_some()
     }
@@ -30,7 +32,8 @@ impl Applier {
         let Some(unknown_entry) = unknown_entry(&reason).filter(|_| self.may_wait) else {
             return Err(reason);
         };
-        // The commands before an entry of a later version count as applied already.
+        // The position already covers the commands that were collected before the unknown entry, so
+        // apply them.
         if let Err(earlier) = self.flush(progress) {
             return self.halt_or_fail(earlier, progress);
         }
@@ -54,7 +57,7 @@ impl Applier {
                 delivery: *delivery,
                 views: None,
             }),
-            // The replica stops waiting for these.
+            // These need no answer: the replica stops waiting for them when it learns of the halt.
             Job::Apply(_)
             | Job::End(_)
             | Job::Restore(_)
@@ -69,7 +72,8 @@ impl Applier {
     }
 }
 
-/// The entry and what the program lacks for it, as text. `None` for any other failure.
+/// A message that names the entry that this program cannot understand, and why. `None` for any
+/// other failure.
 fn unknown_entry(reason: &StopReason) -> Option<Box<str>> {
     match reason {
         StopReason::ProgramTooOld {

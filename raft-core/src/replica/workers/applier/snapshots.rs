@@ -42,7 +42,8 @@ impl Applier {
         self.beginning = None;
         self.changed_at = meta.id().index;
         self.position = Position::after(&meta.header);
-        // No snapshot with a state ends within a restore.
+        // Only a placeholder, which holds no data and is never loaded, can end in the middle of a
+        // backup restore. So no restore is in progress now.
         self.gathering = Gathering::default();
         self.drop_stale_spool();
         self.is_overtaken = false;
@@ -50,12 +51,14 @@ impl Applier {
         Ok(meta.id())
     }
 
-    /// Whether no snapshot may be taken at the moment.
+    /// Whether snapshots must wait: during a backup restore, until the leader's snapshot that has
+    /// overtaken one is loaded, or between two parts of the first state.
     pub fn holds_snapshots_up(&self) -> bool {
         self.is_overtaken || self.gathering.is_open() || self.is_within_first_state()
     }
 
-    /// Takes the requested snapshot, unless it would end within a restore.
+    /// Freezes the state for the requested snapshot, if there is one and it need not wait any
+    /// longer.
     pub(super) fn freeze_delayed(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         if self.is_delayed
             && !self.holds_snapshots_up()
@@ -86,7 +89,8 @@ impl Applier {
         Ok(Some((header, view)))
     }
 
-    /// Tells the machine its position, and returns the header of a snapshot there, if it can take one.
+    /// Tells the state machine its position, and returns the header for a snapshot there. `None` if
+    /// no membership is applied yet, or if the machine is ahead of that position.
     pub(super) fn prepare_snapshot(&mut self) -> Result<Option<SnapshotHeader>, StopReason> {
         let Some(header) = self.position.header().filter(|_| !self.is_ahead()) else {
             return Ok(None);
@@ -95,7 +99,10 @@ impl Applier {
         Ok(Some(header))
     }
 
-    /// `None` if the machine reports an earlier entry, and so would not start from its own placeholder.
+    /// Freezes the state for a snapshot that only serves to purge the log. A durable state machine
+    /// may return a *placeholder*, which records just its position. `None` if it does so but
+    /// reports a different last entry than `at`, because it could not restart from that
+    /// placeholder.
     pub(super) fn view_for_purge(
         &mut self,
         at: &SnapshotHeader,

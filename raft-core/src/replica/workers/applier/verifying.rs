@@ -1,4 +1,5 @@
-//! Applies the entries of a verification.
+//! Applies the entries of a verification, in which the members compare digests of their states (see
+//! `replica/verification/mod.rs`).
 
 use super::Applier;
 use crate::entry::Entry;
@@ -9,7 +10,8 @@ use crate::replica::verification::digesting::{DigestJob, catching_panic};
 use crate::replica::workers::jobs::Progress;
 
 impl Applier {
-    /// Takes the `step` in `entry`, which is one of `batch`. The machine has every command before it.
+    /// Applies the `step` in `entry`, which is one of `batch`. The state machine has applied every
+    /// command before it.
     #[cold]
     pub(super) fn take_verification(
         &mut self,
@@ -33,7 +35,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Freezes the state, which is that after the entry `at`, for its digest.
+    /// Freezes the state for a digest. `at` is the last applied entry.
     pub(super) fn digest_job(&mut self, at: LogId) -> Result<DigestJob, StopReason> {
         Ok(DigestJob {
             at,
@@ -49,7 +51,8 @@ impl Applier {
     /// verification, and does not show that the findings are committed.
     fn must_digest(&self, entry: &Entry, batch: &[Entry]) -> bool {
         let end = self.log_end_at_start;
-        // A later leader may have replaced the end of that log.
+        // A later leader may have replaced the last entries of the stored log, so a higher term
+        // counts as new too.
         let is_new = entry.index() > end.index || entry.term() > end.term;
         is_new && !self.is_ahead() && !is_over(entry, batch)
     }
