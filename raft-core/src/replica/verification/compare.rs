@@ -17,7 +17,9 @@ const SILENT: &str = "it has not answered in time: it is down or slow";
 const OTHER_VERSION: &str = "its digest differs, which proves nothing: it runs a different build, or computes a different version of the digest";
 const TOO_FEW: &str = "no majority of the voters has given a comparable digest";
 
-/// Unless the verification `decides`, a digest that differs from the majority's is only disputed (rule 309).
+/// Classifies each member by its answer. A digest that differs from the majority's counts as
+/// diverged only if `decides` is set, and otherwise as disputed. For example, an automatic
+/// comparison among different builds only warns.
 pub(super) fn compare(
     index: LogIndex,
     membership: &Membership,
@@ -74,7 +76,8 @@ pub(super) fn compare(
     }
 }
 
-/// The findings after a verification. Only agreement with a majority ends one of the `former` ones.
+/// The members whose state is suspect after a verification. One of the `former` suspects is cleared
+/// only by agreeing with a majority.
 pub(super) fn findings(
     verification: &Verification,
     answers: &Answers,

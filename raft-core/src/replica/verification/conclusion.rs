@@ -1,4 +1,5 @@
-//! Decides from a comparison which members are healed, and whose state they get.
+//! Decides from a comparison of digests which members are *healed*, that is, get their state
+//! replaced, and whose state they get.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +16,18 @@ use crate::replica::api::verification::{Agreement, Verification};
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     pub(super) answers: Answers,
-    /// The build of each member whose answer has room for it. `None` if the member does not know its own.
+    /// The build of each member whose answer format includes one. `None` if the member does not
+    /// know its own.
     pub(super) builds: BTreeMap<NodeId, Option<BuildId>>,
-    /// The members that have no place for a copy.
+    /// The members that cannot save a copy of their state, which must precede a healing.
     pub(super) unhealable: Vec<NodeId>,
     /// Whether a healed member has had a different digest than its leader, with no command in between.
     pub(super) has_faulty_digest: bool,
 }
 
 impl Heard {
-    /// The result of the round at the entry `at`, and the findings that take the place of `former`.
+    /// The result of the round at the entry `at`, and the findings that replace `former`.
+    /// `is_asked` says that a caller or `verify_interval` has requested the round.
     pub(super) fn conclude(
         &self,
         at: LogIndex,
@@ -70,9 +73,9 @@ impl Heard {
         (verification, findings)
     }
 
-    /// Spares the members that cannot be healed. Only a healing tells a faulty digest from a wrong
-    /// state, so such a member could otherwise be out of service permanently although it is
-    /// correct.
+    /// Marks outvoted members that cannot be healed as disputed, so that they keep serving. Only a
+    /// healing tells a faulty digest from a wrong state, so such a member could otherwise be out of
+    /// service permanently although it is correct.
     fn spare_unhealable(&self, verification: &mut Verification) {
         for member in &mut verification.members {
             let is_outvoted = member.agreement == Agreement::Diverged && member.digest.is_some();
@@ -82,7 +85,8 @@ impl Heard {
         }
     }
 
-    /// The build of all members that have answered. A member without a digest need not know its own.
+    /// The build that all answering members run. `None` if their builds differ or one is unknown. A
+    /// member without a digest need not know its own.
     fn common_build(&self) -> Option<BuildId> {
         let mut common = None;
         for (member, (_, answer)) in &self.answers {
@@ -95,7 +99,8 @@ impl Heard {
         common
     }
 
-    /// The report of earlier rounds, unless a build has changed since.
+    /// The healings and the faulty digest that earlier rounds have reported, unless a member's
+    /// build has changed since.
     fn carried_over(&self, former: Option<Conclusion>) -> Conclusion {
         let is_current = |former: &Conclusion| {
             let mut builds = self.builds.values().flatten();
@@ -111,7 +116,9 @@ impl Heard {
         }
     }
 
-    /// The digest of the majority, or else that of the leader. A voter that was not heard might still complete a majority.
+    /// The digest that counts as correct: the majority's, or else the leader's. The leader's counts
+    /// only if it has not diverged and every voter has given a digest, because a missing one might
+    /// still complete a majority.
     fn reference(
         &self,
         verification: &Verification,

@@ -13,13 +13,14 @@ use crate::replica::api::error::panic_message;
 use crate::replica::builds::executable;
 use crate::state_machine::{DigestView, SnapshotView, StateMachineError};
 
-/// The rare effects of entries that were applied together: those of verifications, and a halt.
+/// The rare results of a batch of applier jobs: those for verifications and healings, and a halt.
 #[derive(Debug, Default)]
 pub struct AppliedEntries {
+    /// The state that was frozen for a verification's digest.
     pub(crate) job: Option<Box<DigestJob>>,
-    /// The digest of a state at a snapshot.
+    /// The state that was frozen at a snapshot, for the digest that checks a healing.
     pub(crate) of_snapshot: Option<Box<DigestJob>>,
-    /// The state for a copy, with its last entry.
+    /// A diverged state that is to be saved before it is replaced, with its last index.
     pub(crate) copy: Option<Box<(LogIndex, SnapshotView)>>,
     /// Whether the state machine has a digest, if that was asked.
     pub(crate) has_digest: Option<bool>,
@@ -36,7 +37,8 @@ pub struct DigestJob {
     pub(crate) at: LogId,
     pub(crate) command_version: u16,
     pub(crate) build: Option<BuildId>,
-    /// Whether it checks a healing, and so belongs to no round.
+    /// Whether the digest checks a healing (see `handlers/healing.rs`), and so belongs to no
+    /// verification round.
     pub(crate) is_of_snapshot: bool,
     pub(crate) view: Result<Option<DigestView>, StateMachineError>,
 }
@@ -53,6 +55,7 @@ pub struct Digested {
 /// The digests of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Digesting {
+    /// The entry whose digest is being computed.
     running: Option<LogId>,
     /// Only the latest job waits, because the leader has given the earlier ones up.
     waiting: Option<Box<DigestJob>>,
@@ -120,7 +123,8 @@ impl Digesting {
         self.done.as_ref()?.build
     }
 
-    /// The answer to the question for the digest at the entry `at`. `None` while it is to come.
+    /// The answer to the leader's question for the digest at the entry `at`. `None` while that
+    /// digest is still pending.
     pub(crate) fn answer(&self, at: LogId, applied: LogIndex) -> Option<Answer> {
         let is_queued = self.waiting.as_ref().is_some_and(|job| job.at == at);
         if applied < at.index || is_queued || self.running == Some(at) {

@@ -15,17 +15,21 @@ use crate::time::Timestamp;
 /// The known facts about a database that has no state of its group yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
-    /// `None` if the machine has declined its snapshot.
+    /// The size and checksum of the database's snapshot. `None` if the state machine has declined
+    /// to take one.
     pub(crate) snapshot: Option<ContentDigest>,
     pub(crate) digest: Option<Digest>,
+    /// Whether the database is new, may be older than its replica, or was chosen by the operator.
     pub(crate) standing: Standing,
 }
 
-/// Marks a request for a snapshot as that of a new replica.
+/// Accompanies a new replica's request for a snapshot, and offers its database as the group's first
+/// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) term: Term,
-    /// The digest of the database's snapshot. It stands in for `database` if the sender has left that out.
+    /// The size and checksum of the database's snapshot. Used if the sender has left out
+    /// `database`.
     snapshot: Option<ContentDigest>,
     /// `None` until the replica has heard that the leader has no state.
     database: Option<Database>,
@@ -35,10 +39,12 @@ pub(crate) struct Offer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Choice {
     pub(crate) term: Term,
-    /// The digest of the database's snapshot. It stands in for `database` if the sender has left that out.
+    /// The size and checksum of the database's snapshot. Used if the sender has left out
+    /// `database`.
     snapshot: ContentDigest,
     /// Unused, but part of the encoding.
     is_shared: bool,
+    /// Whether the leader's own database counts as the chosen one.
     pub(crate) is_of_leader: bool,
     database: Option<Database>,
 }
@@ -52,22 +58,24 @@ pub(crate) enum Undecided {
     Differ(Vec<(NodeId, Database)>),
 }
 
+/// A new replica's progress towards its first state.
 #[derive(Debug, Default)]
 pub(crate) struct FirstState {
-    /// The last measurement of its own database.
+    /// The last size, checksum and digest of this replica's database. Computing them is called
+    /// *measuring*.
     pub(crate) database: Option<Database>,
     pub(crate) is_measuring: bool,
-    /// Whether it has logged that it cannot measure its database.
+    /// Whether this replica has logged that it cannot measure its database.
     pub(crate) has_warned: bool,
-    /// Whether a leader has told it that the group has begun with a different database.
+    /// Whether a leader has announced that the group begins with a different database.
     pub(crate) has_heard_choice: bool,
-    /// The term of its last request.
+    /// The term in which this replica has last requested a snapshot.
     pub(crate) asked_in: Option<Term>,
-    /// The last term in which it has led, and the time since which it has tried to choose.
+    /// On a leader: its term, and the time since which it has been unable to choose in that term.
     pub(crate) chooses_since: Option<(Term, Timestamp)>,
-    /// The reason that it has reported in that term.
+    /// The reason for that delay that was last logged in that term.
     pub(crate) undecided: Option<Undecided>,
-    /// Its last choice as a leader.
+    /// This replica's last choice as a leader.
     chosen: Option<Choice>,
 }
 
@@ -84,12 +92,14 @@ impl Database {
         }
     }
 
-    /// Whether two databases are equal: by their digests, or without digests by their bytes. Two that decline their snapshots too
-    /// cannot be compared, and must still be able to begin.
+    /// Whether two databases are equal: by their digests, or without digests by their snapshots'
+    /// bytes. Two that have neither cannot be compared, and count as equal so that their group can
+    /// begin.
     fn is_equal_to(self, other: Self) -> bool {
         let has_same_bytes = self.snapshot == other.snapshot;
         match self.has_digest_of(other) {
-            // Neither could be made more like the other by its snapshot.
+            // The digests differ, but if the snapshots are identical, sending one would change
+            // nothing.
             Some(false) => has_same_bytes && self.snapshot.is_some(),
             Some(true) => true,
             None => has_same_bytes,
@@ -100,7 +110,7 @@ impl Database {
         matches!(self.standing, Standing::New | Standing::Blank)
     }
 
-    /// `None` unless both have digests that can be compared.
+    /// Whether the digests are equal. `None` unless both have digests that can be compared.
     fn has_digest_of(self, other: Self) -> Option<bool> {
         let (own, other) = self.digest.zip(other.digest)?;
         (own == other || own.contradicts(other)).then_some(own == other)
@@ -140,7 +150,8 @@ impl Choice {
 }
 
 impl FirstState {
-    /// Chooses among the databases of all voters, if a fact tells which one is right.
+    /// Chooses among the databases of the leader and the other voters. Fails if they differ and
+    /// nothing shows which one is right. `is_tenant` says that the group is one of many on a host.
     pub(crate) fn choose(
         &mut self,
         term: Term,
@@ -174,7 +185,8 @@ impl FirstState {
     }
 }
 
-/// The database with which a group begins. The leader's is the last one. `None` if the group waits for its operator.
+/// The database with which a group begins. The leader's is the last of `databases`. `None` if the
+/// group must wait for its operator. A *tenant* is a group on a host.
 ///
 /// | the databases | the group begins with |
 /// |---|---|
@@ -195,11 +207,13 @@ fn first_of_group(databases: &[Database], is_tenant: bool) -> Option<Database> {
 
     let named = those(|database| database.standing == Standing::Named);
     if let Some(former) = named.or_else(|| those(|database| !database.is_new())) {
-        // The last one saves a transfer of the leadership.
+        // Prefer the last one, which may be the leader's, because that avoids a leadership
+        // transfer.
         return former.last().copied().filter(|_| are_equal(&former));
     }
 
-    // A database beside an empty directory may be an old one elsewhere, so it counts as new only while no fact contradicts that.
+    // A replica with an empty directory may still have an old database elsewhere. So such a
+    // database counts as new only if its size and digest do not contradict the leader's.
     let of_leader = *databases.last()?;
     let are_known_new = databases
         .iter()

@@ -1,5 +1,8 @@
-//! The bookkeeping of a healing, on the member and on its leader. `replica/handlers/healing.rs` has
-//! the protocol.
+//! The state of a *healing*, which replaces a member's diverged state by the leader's snapshot, on
+//! the member and on its leader. `replica/handlers/healing.rs` has the protocol.
+//!
+//! The member first saves a copy of its state. The leader records that copy with an *amendment*: it
+//! appends the last verification's findings again, with that change.
 
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ use crate::replica::api::error::ProposeError;
 use crate::replica::api::results::ProposeResult;
 use crate::time::Timestamp;
 
-/// The caller of a dismissal.
+/// Answers a caller of `dismiss_healings`, which clears the report of past healings.
 pub(crate) type Dismissal = oneshot::Sender<Result<(), ProposeError>>;
 
 #[derive(Debug, Default)]
@@ -33,27 +36,29 @@ pub(crate) struct Healing {
     sent: Vec<(LogId, Digest)>,
     /// On a leader: the amendment of the findings that is on its way through the log.
     pub(crate) amendment: Option<Amendment>,
-    /// The callers that wait until no round or amendment is in progress.
+    /// The callers of `dismiss_healings` that wait until no verification or amendment is in
+    /// progress.
     pub(crate) dismissals: Vec<Dismissal>,
 }
 
 /// One attempt to heal this member, during which it applies no entries.
 #[derive(Debug)]
 pub(crate) struct Attempt {
-    /// The entry of the comparison that has ordered it.
+    /// The index of the comparison that has ordered this healing.
     pub(crate) order: LogIndex,
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
-    /// The last entry in its state. Zero until that is frozen.
+    /// The last entry in the copied state. Zero until that state is frozen.
     pub(crate) copied_at: LogIndex,
     /// Set when the copy is durable.
     pub(crate) copy: Option<Healed>,
 }
 
+/// An entry with changed findings that this leader has proposed.
 #[derive(Debug)]
 pub(crate) struct Amendment {
     pub(crate) outcome: oneshot::Receiver<ProposeResult>,
-    /// The healing that it records.
+    /// The healing that the entry records. `None` if the entry dismisses all healings.
     pub(crate) healed: Option<Healed>,
     pub(crate) dismissals: Vec<Dismissal>,
 }
@@ -63,7 +68,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 /// After this time without an attempt, the backoff is reset.
 const CALM: Duration = Duration::from_secs(24 * 60 * 60);
-/// More members are seldom healed at once.
+/// The number of digests that `Healing::sent` keeps. More members are seldom healed at once.
 const SENT_MAX: usize = 8;
 
 impl Healing {
@@ -94,7 +99,7 @@ impl Healing {
         sent.any(|(sent_at, digest)| *sent_at == at && digest.contradicts(restored))
     }
 
-    /// Whether it has nothing to remember.
+    /// Whether there is nothing to remember, so that this value can be dropped.
     pub(crate) fn is_unused(&self) -> bool {
         self.last.is_none()
             && self.sent.is_empty()
@@ -104,7 +109,8 @@ impl Healing {
 }
 
 impl Attempt {
-    /// Also before the copy is durable, so that the leader begins no comparison meanwhile.
+    /// The member's request to its leader. It is sent even before the copy is durable, so that the
+    /// leader begins no comparison meanwhile.
     pub(crate) fn request(&self) -> RemedyMessage {
         RemedyMessage::Heal(self.order, self.copy.clone())
     }

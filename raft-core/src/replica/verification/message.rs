@@ -11,15 +11,18 @@ use crate::id::{LogId, LogIndex};
 /// A message about the digest at an entry. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DigestMessage {
+    /// The leader asks for the digest at this entry.
     Question(LogId),
     /// The sender has not reached the entry, or still computes the digest.
     Working(LogId),
-    /// Follows each `Statement`, for a leader that does not know that.
+    /// The answer alone. It is sent after each `Statement`, for an older leader that cannot read
+    /// that variant.
     Answer(LogId, Answer),
     Statement(LogId, Statement),
 }
 
-/// An answer with the facts that healing needs.
+/// An answer, with the facts that the leader needs to *heal* a member, that is, to replace its
+/// diverged state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Statement {
     pub(crate) answer: Answer,
@@ -27,44 +30,48 @@ pub(crate) struct Statement {
     pub(crate) build: Option<BuildId>,
     /// The digest of the snapshot that has last healed the sender, right after its restore.
     pub(crate) restored: Option<(LogId, Digest)>,
+    /// Whether the sender can save a copy of its state, which must precede a healing.
     pub(crate) has_place_for_copies: bool,
 }
 
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemedyMessage {
-    /// A member repeats this in each election timeout, with the index that a snapshot for it must reach. Only a new replica
-    /// adds an offer.
+    /// A member's request for help, repeated once per election timeout. With the index that a
+    /// snapshot for the member must reach. Only a new replica adds an offer of its database (see
+    /// `first_state.rs`).
     Needs(Need, LogIndex, Option<Offer>),
     /// The leader's state has passed the checks of a snapshot at this index.
     CheckPassed(LogIndex),
     /// A verification has compared the receiver's state.
     Compared { agrees: bool },
-    /// The sender's findings, which the receiver may have purged.
+    /// The sender's verification findings, which the receiver may have purged from its log.
     Findings(Findings),
     /// The leader cannot send its state at the moment.
     NoSnapshot,
     /// No member has a state, and the leader has chosen among their databases.
     Chosen(Choice),
-    /// The sender has started, and has changes that no comparison has covered.
+    /// The sender has started, and has changes that no comparison has covered. It asks the leader
+    /// for one.
     Uncompared,
-    /// The comparison at this entry has told the sender to heal. It repeats this in each election timeout, with its copy once that
-    /// is durable.
+    /// The comparison at this entry has ordered the sender to heal. Repeated once per election
+    /// timeout. Includes the record of the sender's saved copy once that is durable.
     Heal(LogIndex, Option<Healed>),
 }
 
 /// The help that a member needs from its leader. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Need {
-    /// Its state has failed a check, which may fail on the leader too.
+    /// The member's state has failed an integrity check. The leader is to run the same check,
+    /// because it may fail there too.
     Check,
-    /// It lacks its state.
+    /// The member has no state, and needs a snapshot.
     Snapshot,
-    /// There is a finding against it, and its state may have changed since.
+    /// A verification has found the member's state suspect, and that state may have changed since.
     Verification,
-    /// Its program cannot understand a committed entry.
+    /// The member's program cannot understand a committed entry.
     Upgrade,
-    /// Its state differs. It asks by [`RemedyMessage::Heal`].
+    /// The member's state differs from the others'. It asks by [`RemedyMessage::Heal`].
     Heal,
 }
 
@@ -73,6 +80,6 @@ pub(crate) enum Need {
 pub(crate) enum Answer {
     Digest(Digest),
     Corrupt(String),
-    /// It has no digest, for this reason.
+    /// The member has no digest, for this reason.
     Missing(String),
 }

@@ -43,19 +43,22 @@ use crate::time::{Timestamp, earliest};
 /// The verifications of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Verifying {
+    /// On a leader: the verification in progress.
     pub(crate) round: Option<Box<Round>>,
     /// The callers of the next round, each with the time that it gives the members.
     pub(crate) waiting: Vec<(Duration, oneshot::Sender<VerifyResult>)>,
-    /// Whether the schedule, or a member with a finding, has requested the next round.
+    /// Whether the automatic schedule, or a member whose state is suspect, has requested the next
+    /// round.
     pub(crate) follows_up: bool,
     /// The time of the next round by `verify_interval`. `None` unless this node leads.
     pub(crate) scheduled: Option<Timestamp>,
     pub(crate) digesting: Digesting,
-    /// Stops the replica, after the callers have got the result.
+    /// Corruption that this member's digest has found. It stops the replica, after the callers have
+    /// got the result.
     pub(crate) corruption: Option<StateMachineError>,
     /// The last applied entry with findings.
     pub(crate) recorded: LogIndex,
-    /// Whether the findings are to be appended again.
+    /// Whether this leader must append the findings again, so that they survive a purge of the log.
     pub(crate) must_repeat: bool,
     pub(crate) remedies: Remedies,
     pub(crate) healing: Healing,
@@ -65,7 +68,8 @@ impl Verifying {
     /// The time at which there is something to do, unless input comes earlier.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         let round = self.round.as_ref().map_or(self.scheduled, |it| it.due());
-        // The end of an amendment begins the round that has waited for it.
+        // No round begins while an entry with amended findings is in flight. That entry's result
+        // starts the waiting round, so no timer is needed.
         let round = round.filter(|_| self.healing.amendment.is_none());
         earliest([round, self.remedies.deadline(), self.healing.due])
     }

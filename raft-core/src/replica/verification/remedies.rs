@@ -1,5 +1,8 @@
-//! The bookkeeping of a member that asks for help with its state, and of the leader that gives it,
-//! with backoff. `replica/handlers/remedies.rs` has the protocol.
+//! Request and retry state for a member whose state machine is corrupt, missing or possibly
+//! diverged, and for the leader that answers it. `replica/handlers/remedies.rs` has the protocol.
+//!
+//! The member repeats its request, a `Need`, once per election timeout. The leader makes *attempts*
+//! to serve it, with exponential backoff.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,36 +17,47 @@ use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
 use crate::time::Timestamp;
 
+/// This replica's own request, and on a leader the requests of the members.
 #[derive(Debug, Default)]
 pub(crate) struct Remedies {
-    /// The check that this member's state has failed, with the applied index then.
+    /// The error of the integrity check that this member's state has failed, with the applied index
+    /// at that time.
     pub(crate) failed_check: Option<(StateMachineError, LogIndex)>,
-    /// The entry at which this member waits for an upgrade, and the reason, as text.
+    /// Set while this member waits for an upgrade: a message that names the entry that it cannot
+    /// apply, and the reason.
     pub(crate) unknown_entry: Option<Box<str>>,
-    /// The last command that this member has applied.
+    /// The index of the last command that this member has applied.
     pub(crate) changed_at: LogIndex,
-    /// The entry of its last digest.
+    /// The index at which this member has last digested its state for a verification.
     pub(crate) digested_at: LogIndex,
-    /// The entry at which its state was last compared. `None` if it was not since its start and its last restore.
+    /// The index at which this member's state was last compared. `None` if it has not been compared
+    /// since the replica started, or since a snapshot or backup replaced the state.
     compared_at: Option<LogIndex>,
-    /// How often in a row its state has changed since a comparison, and has still not agreed.
+    /// The number of consecutive comparisons in which this member still disagreed, although its
+    /// state had changed since the previous one. Each lengthens the pause before the next request.
     mismatches: u32,
-    /// The time at which this member next tells its need. `None` if it has none.
+    /// The time at which this member next sends its request. `None` if it needs nothing.
     pub(crate) asks_at: Option<Timestamp>,
     /// On a leader: the current request of each member.
     pub(crate) requests: BTreeMap<NodeId, HelpRequest>,
+    /// A new replica's progress towards the group's first state.
     pub(crate) first_state: FirstState,
 }
 
+/// A member's request, as its leader tracks it.
 #[derive(Debug)]
 pub(crate) struct HelpRequest {
     pub(crate) need: Need,
-    /// Set if the member is new, and so has no fault.
+    /// Set if the member is new: it lacks a state without being faulty, and offers its database as
+    /// the first one.
     pub(crate) offer: Option<Offer>,
     /// The time at which the request ends, unless the member repeats it.
     pub(crate) expires: Timestamp,
+    /// The attempt in progress.
     pub(crate) work: Option<Work>,
+    /// The earliest time of the next attempt.
     retry_at: Timestamp,
+    /// The current backoff between two attempts.
     pause: Duration,
     attempts: u32,
 }
@@ -51,13 +65,16 @@ pub(crate) struct HelpRequest {
 /// An attempt of the leader that is in progress.
 #[derive(Debug)]
 pub(crate) enum Work {
+    /// The leader takes a snapshot, which runs the integrity check on its own state.
     Checking(oneshot::Receiver<Result<SnapshotMeta, SnapshotError>>),
+    /// The leader sends the member a snapshot.
     Sending,
 }
 
-/// A request lasts for this many election timeouts.
+/// A request expires after this many election timeouts, unless the member repeats it.
 const REQUEST_TIMEOUTS: u32 = 4;
-/// After this many attempts, a member is told to help itself if it can.
+/// After this many attempts, the leader answers `NoSnapshot`, so that the member falls back on its
+/// own data if it can.
 const ATTEMPTS_BEFORE_FALLBACK: u32 = 4;
 /// Each attempt reads a whole state, so the pause between two doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -79,6 +96,7 @@ impl Remedies {
         self.compared_at.is_some_and(|at| at >= self.changed_at)
     }
 
+    /// Records the leader's verdict on this member's last digest.
     pub(crate) fn note_compared(&mut self, agrees: bool) {
         if agrees {
             self.mismatches = 0;
@@ -90,7 +108,8 @@ impl Remedies {
         self.asks_at = None;
     }
 
-    /// No comparison counts for the state at `applied`, as after a different state has replaced the one that was compared.
+    /// Forgets all earlier comparisons, for example because a snapshot has replaced the state.
+    /// `applied` is the last entry of the current state.
     pub(crate) fn forget_comparisons(&mut self, applied: LogIndex) {
         self.changed_at = applied;
         self.digested_at = LogIndex::ZERO;
@@ -99,18 +118,19 @@ impl Remedies {
         self.mismatches = 0;
     }
 
-    /// Whether this member tells its need now. If so, it repeats that after an election timeout.
+    /// Whether this member must send its request now. If so, the next one is due after the election
+    /// timeout `timeout`.
     pub(crate) fn is_time_to_ask(&mut self, need: Need, now: Timestamp, timeout: Duration) -> bool {
         let first_pause = match need {
             Need::Upgrade => Duration::ZERO,
             Need::Verification => timeout
                 .saturating_mul(RECHECK_FACTOR.saturating_pow(self.mismatches))
                 .min(RECHECK_PAUSE_MAX),
-            // `Compared` may be on its way.
+            // Wait first, because a `Compared` message that ends the need may be in flight.
             Need::Check | Need::Snapshot | Need::Heal => timeout,
         };
 
-        // The pause of a different need may be longer.
+        // `asks_at` may have been set for a different need with a longer pause, so cap it.
         let latest = now + first_pause.max(timeout);
         let due = self.asks_at.unwrap_or(now + first_pause).min(latest);
         let is_due = due <= now;
@@ -148,7 +168,8 @@ impl Remedies {
         offer.database().filter(|_| offer.term == term)
     }
 
-    /// The members whose requests show that their state machines have halted. A new member only catches up.
+    /// The members whose requests show that their state machines have halted. A new member does not
+    /// count, because it is only catching up.
     pub(crate) fn halted_members(&self) -> Vec<NodeId> {
         self.requests
             .iter()
@@ -165,7 +186,7 @@ impl Remedies {
         })
     }
 
-    /// Ends one check that has a result. Returns the member that waits for it.
+    /// Takes the result of one finished integrity check, with the member that waits for it.
     pub(crate) fn take_check(&mut self) -> Option<(NodeId, Result<SnapshotMeta, SnapshotError>)> {
         self.requests.iter_mut().find_map(|(member, request)| {
             let Some(Work::Checking(result)) = &mut request.work else {

@@ -24,9 +24,10 @@ pub type VerifyResult = Result<Verification, ProposeError>;
 #[derive(Debug)]
 pub(crate) struct Round {
     pub(crate) callers: Vec<oneshot::Sender<VerifyResult>>,
-    /// Whether a caller or `verify_interval` has asked for it. Such a round also decides among different builds.
+    /// Whether a caller or `verify_interval` has requested the round. Such a round may declare a
+    /// member diverged even if the members run different builds.
     pub(crate) is_asked: bool,
-    /// Whether its findings are the first to call the digest faulty.
+    /// Whether this round is the first to find that the state machine's digest itself is faulty.
     pub(crate) finds_faulty_digest: bool,
     /// The time after which no answer is awaited.
     deadline: Timestamp,
@@ -37,13 +38,15 @@ pub(crate) struct Round {
 
 #[derive(Debug)]
 enum Stage {
+    /// The round appends an entry: first the request for digests, and in the end the findings.
     Appending {
         entry: VerificationEntry,
         /// `None` until the entry is proposed.
         outcome: Option<oneshot::Receiver<ProposeResult>>,
-        /// `None` for the first entry.
+        /// The result to report once the findings are applied. `None` for the first entry.
         result: Option<Verification>,
     },
+    /// The round collects the members' digests at the entry `at`.
     Asking {
         at: LogId,
         heard: Heard,
@@ -94,7 +97,8 @@ impl Round {
         }
     }
 
-    /// Takes a member's reply. One that comes before the first question is asked for again.
+    /// Records a member's reply. A reply that arrives before the first question is dropped, and the
+    /// member is asked again.
     pub(crate) fn hear(&mut self, from: NodeId, incarnation: Incarnation, reply: DigestMessage) {
         let Stage::Asking { at, heard, awaited } = &mut self.stage else {
             return;
@@ -112,13 +116,14 @@ impl Round {
             }
             DigestMessage::Answer(entry, answer) if is_awaited(entry) => {
                 heard.answers.insert(from, (incarnation, answer));
-                // It may have overtaken the statement, without which nobody is healed. That has until the next question.
+                // A plain answer may have overtaken the member's `Statement`, without which nobody
+                // is healed. So wait for that until the next question is due.
                 awaited.insert(from, QUESTIONS_MAX);
             }
             DigestMessage::Working(entry) if entry == *at => {
                 awaited.entry(from).and_modify(|questions| *questions = 0);
             }
-            // It is repeated, or belongs to an earlier verification.
+            // A duplicate, or a reply for an earlier verification.
             DigestMessage::Question(_)
             | DigestMessage::Working(_)
             | DigestMessage::Answer(..)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::id::LogIndex;
 use crate::time::Timestamp;
 
+/// One replica's schedule of automatic comparisons.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     pub(crate) stage: Stage,
@@ -18,14 +19,15 @@ pub(crate) struct Schedule {
     due: Timestamp,
     /// The beginning of the last comparison that this replica has led.
     pub(crate) begun: Option<Timestamp>,
-    /// The time for which that comparison has occupied this member, until the host takes it.
+    /// How long that comparison kept this member busy. Kept until the host collects it.
     pub(crate) cost: Option<Duration>,
+    /// The number of times that the pause between comparisons has doubled.
     doublings: u8,
-    /// Whether it has asked a leader since its start.
+    /// Whether this replica has asked a leader for a comparison since its start.
     pub(crate) has_asked: bool,
-    /// Whether it is in its host's queue, even if it no longer needs the turn.
+    /// Whether the replica is in its host's queue for comparisons, even if it no longer needs one.
     pub(crate) is_queued: bool,
-    /// Whether the last comparison has yet to show its cost.
+    /// Whether the last comparison is still being timed for `cost`.
     pub(crate) is_timed: bool,
     /// Whether the state machine is known to have a digest.
     pub(crate) has_digest: bool,
@@ -36,13 +38,14 @@ pub(crate) enum Stage {
     /// Nothing has changed since the last complete comparison.
     #[default]
     Compared,
-    /// It waits for its time.
+    /// The next comparison is due at `Schedule::due`.
     Waiting,
-    /// It does not lead, and has nothing to do until the leadership changes.
+    /// A comparison is due, but this replica does not lead. It has nothing to do until the
+    /// leadership changes.
     Parked,
-    /// It waits for its host.
+    /// A comparison is due, and waits until the host lets this group run it.
     NeedsTurn,
-    /// Its state machine has no digest, or it is an internal group.
+    /// No automatic comparisons: the state machine has no digest, or the group is an internal one.
     Off,
 }
 
@@ -60,7 +63,8 @@ impl Schedule {
         }
     }
 
-    /// A group is not compared right after an election, when it has a backlog.
+    /// Delays a pending comparison after a change of leadership, because a group has a backlog
+    /// right after an election.
     pub(crate) fn note_leadership(&mut self, now: Timestamp) {
         if matches!(
             self.stage,
@@ -75,7 +79,8 @@ impl Schedule {
         self.due = self.due.max(now + FIRST_PAUSE);
     }
 
-    /// All members were compared at the entry `at`, this one with the state that it has had since.
+    /// Records that all members were compared at the entry `at`. No further comparison is due,
+    /// unless this member's state has changed since.
     pub(crate) fn note_compared(&mut self, at: LogIndex) {
         if self.changed_at < at && self.stage != Stage::Off {
             self.stage = Stage::Compared;
@@ -86,7 +91,8 @@ impl Schedule {
     pub(crate) fn restart(&mut self, applied: LogIndex, now: Timestamp) {
         let is_recent = |begun: Timestamp| now.since(begun) < FIRST_PAUSE;
         if self.begun.is_some_and(is_recent) {
-            // A member asks only after that long, so that comparison has included its start.
+            // A member asks no sooner than `FIRST_PAUSE` after its start, so the recent comparison
+            // has already covered that start.
             self.doublings = 1;
             self.due = self.due.min(now + FIRST_PAUSE);
         } else if self.stage != Stage::Off {
@@ -111,19 +117,20 @@ impl Schedule {
         self.stage = Stage::Waiting;
     }
 
-    /// Waits for a later turn, without lengthening the pauses.
+    /// Tries again after `FIRST_PAUSE`, without doubling the pause.
     pub(crate) fn postpone(&mut self, now: Timestamp) {
         self.wait(now);
     }
 
-    /// The comparison has ended. If this member has digested nothing, it has only waited, as in a partition, and that costs nothing.
+    /// Ends the timing when a comparison ends. If this member has computed no digest, it has only
+    /// waited, as in a partition, so the cost is zero.
     pub(crate) fn abandon_timing(&mut self) {
         if std::mem::take(&mut self.is_timed) {
             self.cost = Some(Duration::ZERO);
         }
     }
 
-    /// This member has done its part of the comparison that it has begun.
+    /// Records the cost, once this member has done its own part of the comparison that it leads.
     pub(crate) fn stop_timing(&mut self, now: Timestamp) {
         if std::mem::take(&mut self.is_timed) {
             self.cost = self.begun.map(|begun| now.since(begun));
