@@ -1,5 +1,5 @@
 //! Batches a service's calls before they reach the event loop, so that more of them share a round
-//! of messages and an fsync (rule 430).
+//! of messages and an fsync.
 //!
 //! The event loop starts a round for whatever requests it finds. A server's handlers call it one by
 //! one, as far apart as parsing a request takes, so few of them would share a round. Here their
@@ -44,7 +44,7 @@ pub(crate) enum Handover {
 #[derive(Default)]
 pub(crate) struct CallBatch {
     state: Mutex<GatheredCalls>,
-    /// The callers without an answer, also those of earlier batches.
+    /// The number of callers that still wait for an answer, including those of earlier batches.
     callers: AtomicUsize,
 }
 
@@ -53,12 +53,13 @@ struct GatheredCalls {
     calls: Vec<(ReplicaKey, Request)>,
     /// The number of batches that the event loop has taken.
     serial: u64,
+    /// Whether the batch is complete, so that the event loop should take it.
     is_due: bool,
     /// Whether the event loop will take the calls in time even if nobody wakes it.
     is_watched: bool,
     is_closed: bool,
     event_loop: Option<Waker>,
-    /// The first caller of the batch, while that gathers.
+    /// Wakes the first caller of the batch, while that caller yields to let further calls arrive.
     gatherer: Option<Waker>,
 }
 
@@ -73,7 +74,7 @@ pub(crate) struct Caller<'a> {
 pub(crate) struct BatchReceiver {
     batch: Arc<CallBatch>,
     is_due: bool,
-    /// The time by which it has promised to take the calls.
+    /// The time by which the event loop has promised to take the calls.
     deadline: Option<Timestamp>,
 }
 
@@ -128,7 +129,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits for the runtime's next look at its sockets. Returns false if the event loop has taken the batch.
+    /// Yields until the runtime has run its other tasks and polled its sockets. Returns false if
+    /// the event loop has taken the batch.
     async fn let_others_run(&self, serial: u64) -> bool {
         let mut yielded = pin!(yield_now());
         let turn = poll_fn(|context| {
@@ -137,7 +139,8 @@ impl Caller<'_> {
                 return Poll::Ready(false);
             }
 
-            // A yield never ends if a different executor blocks the thread of the runtime.
+            // A yield never ends if a different executor blocks the runtime's thread, so let the
+            // event loop wake this caller too.
             state.gatherer = Some(context.waker().clone());
             drop(state);
             yielded.as_mut().poll(context).map(|()| true)
@@ -171,7 +174,7 @@ impl BatchReceiver {
         }
     }
 
-    /// Ready if the callers have gathered.
+    /// Ready when the batch is complete.
     pub(crate) fn poll_due(&mut self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.batch.lock();
         self.is_due = state.is_due;

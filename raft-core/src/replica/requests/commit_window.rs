@@ -1,5 +1,5 @@
 //! Keeps a backlog from building on a slow link, by limiting the proposals in flight to what the
-//! quorum commits in a short time (rule 419).
+//! quorum commits in a short time. That limit, in bytes, is the *window*.
 //!
 //! A late commit has two possible causes. A slow link has a backlog, which every further proposal
 //! makes longer. A slow fsync has none, because one group commit takes everything that has
@@ -65,7 +65,8 @@ impl CommitWindow {
         Some(recent.saturating_add(growth))
     }
 
-    /// With commits at a steady rate, the sum settles at the bytes of one horizon and one further commit.
+    /// `recent_bytes`, decayed by the time since it was measured. With commits at a steady rate,
+    /// the sum settles at the bytes of one horizon and one further commit.
     fn recent_bytes_at(&self, wait_max: Duration, now: Timestamp) -> u64 {
         let horizon = (HORIZON_WAITS * wait_max).as_micros();
         let pause = now.since(self.measured_at).as_micros();

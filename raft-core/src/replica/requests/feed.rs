@@ -23,6 +23,7 @@ pub(crate) struct Feed {
     /// The entries that the state machine was given, and that are not readable yet. Only the replica locks this.
     applying: Mutex<VecDeque<Entries>>,
     state: Mutex<FeedBuffer>,
+    /// Wakes the readers when the feed changes.
     news: Notify,
 }
 
@@ -33,7 +34,8 @@ pub(crate) struct Horizon {
     pub(crate) readable: LogIndex,
     /// A snapshot has replaced the log through this index.
     pub(crate) installed: LogIndex,
-    /// Changes whenever a removal begins to wait for a subscription.
+    /// Changes whenever a purge of entries or snapshots is deferred for a subscription (see
+    /// `retention.rs`).
     pub(crate) deferrals: u32,
 }
 
@@ -54,7 +56,7 @@ struct FeedBuffer {
     parts: VecDeque<Part>,
     /// The size of all parts.
     bytes: usize,
-    /// The number of readers that need each index next.
+    /// For each index, the number of readers that need it next.
     places: BTreeMap<LogIndex, usize>,
     readers: usize,
 }
@@ -105,7 +107,7 @@ impl Feed {
         self.news.notify_waiters();
     }
 
-    /// Forgets all entries, and sends the readers to the replica until the next publication.
+    /// Drops all entries. Until the next `publish`, readers must ask the replica instead.
     pub(crate) fn withdraw(&self) {
         self.applying.lock().clear();
 
@@ -143,7 +145,7 @@ impl FeedReader {
         tokio::task::coop::consume_budget().await;
 
         loop {
-            // It hears every publication from its creation on, so none is missed after the look.
+            // Create the future before checking the buffer, so that no later `publish` is missed.
             let news = self.feed.news.notified();
             {
                 let mut state = self.feed.state.lock();
@@ -157,7 +159,8 @@ impl FeedReader {
                     return entries;
                 }
                 let horizon = horizon.filter(|horizon| from > horizon.readable)?;
-                // An idle replica notices only by a request that a removal need not wait for this subscription any longer.
+                // A purge was deferred, possibly for this subscription, which has now caught up. An
+                // idle replica notices that only when it gets a request, so send one.
                 if std::mem::replace(&mut self.deferrals, horizon.deferrals) != horizon.deferrals {
                     return None;
                 }

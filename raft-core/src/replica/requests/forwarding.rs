@@ -19,20 +19,22 @@ use crate::replica::api::error::{Outcome, ProposeError, StopReason};
 use crate::replica::api::results::{Applied, ProposeResult};
 use crate::time::{Timestamp, earliest};
 
-/// The responders, each with a number.
+/// The callers of forwarded proposals. Each has a serial number, by which the maps refer to it.
 #[derive(Debug)]
 pub(crate) struct Forwarding {
     next: u64,
+    /// Each waiting caller, with its entry once the leader has named that.
     slots: BTreeMap<u64, (Responder, Option<LogId>)>,
-    /// Responders whose message or answer is on its way.
+    /// The callers whose proposal the leader has not acknowledged yet, by message.
     sent: BTreeMap<ForwardId, Vec<u64>>,
-    /// Responders whose entry the leader has named.
+    /// The callers whose entry the leader has named.
     placed: BTreeMap<LogId, u64>,
     deadlines: BTreeSet<(Timestamp, u64)>,
-    /// The number of entries whose callers' deadline has passed, until the last of them is applied.
+    /// The number of *unclaimed* entries: their callers have timed out, but they still count as in
+    /// flight. Reset when `last_unclaimed` is applied.
     unclaimed: u32,
     last_unclaimed: LogId,
-    /// Recent responses, for answers of the leader that arrive after them.
+    /// Recent responses, kept in case the leader's acknowledgement arrives after the response.
     recent: BTreeMap<LogId, Bytes>,
     recent_bytes: usize,
     applied: LogIndex,
@@ -49,7 +51,7 @@ const RECENT_MAX: usize = 4_096;
 const RECENT_BYTES_MAX: usize = 1 << 20;
 
 impl Forwarding {
-    /// A named entry waits for `leader_wait` without a leader.
+    /// A caller whose entry is known fails once there has been no leader for `leader_wait`.
     pub(crate) fn new(leader_wait: Duration, applied: LogIndex) -> Self {
         Self {
             next: 0,
@@ -68,7 +70,7 @@ impl Forwarding {
         }
     }
 
-    /// Sets the time for which a named entry waits without a leader.
+    /// Sets how long a caller whose entry is known waits without a leader.
     pub(crate) fn set_leader_wait(&mut self, leader_wait: Duration) {
         self.leader_wait = leader_wait;
     }
@@ -83,7 +85,8 @@ impl Forwarding {
         self.slots.len() + self.unclaimed as usize
     }
 
-    /// The responses of the leader may be lost, and this node's own machine may hang.
+    /// Stops counting the entries whose callers have timed out. They might otherwise count
+    /// permanently: the leader's responses may be lost, and this node's own state machine may hang.
     pub(crate) fn forget_unclaimed(&mut self) {
         self.unclaimed = 0;
         self.last_unclaimed = LogId::ORIGIN;
@@ -142,7 +145,7 @@ impl Forwarding {
         self.forget_recent();
     }
 
-    /// The outcome of these proposals is unknown.
+    /// Fails the proposals of a message that the leader has not answered. Their outcome is unknown.
     pub(crate) fn lost(&mut self, forward: ForwardId) {
         for number in self.sent.remove(&forward).unwrap_or_default() {
             self.answer(number, Err(ProposeError::ForwardLost));
@@ -232,7 +235,8 @@ impl Forwarding {
         }
     }
 
-    /// Answers every caller, because only this node's state machine would answer for certain, and that has halted.
+    /// Fails every caller, because this node's state machine has halted, and the leader's responses
+    /// may never arrive.
     pub(crate) fn abandon(&mut self) {
         for (responder, place) in std::mem::take(&mut self.slots).into_values() {
             let error = place.map_or(ProposeError::ForwardLost, |appended| {

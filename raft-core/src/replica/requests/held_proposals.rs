@@ -1,5 +1,6 @@
 //! Holds proposals outside the log during an overload, until the state machine can apply them soon
-//! (rules 398 and 399). Unlike an entry, a held proposal can be dropped when its caller gives up.
+//! (see `handlers/admission.rs`). Unlike an entry, a held proposal can be dropped when its caller
+//! gives up.
 //!
 //! They stay on the caller's node, because only that node notices when the caller leaves.
 
@@ -146,13 +147,14 @@ impl HeldProposals {
 
     pub(crate) fn committed(&mut self, through: LogIndex, now: Timestamp) {
         if let Some((_, since)) = self.timed.take_if(|(index, _)| *index <= through) {
-            // A stall of the quorum is no reason to admit more, so a longer time must be confirmed by the next commits.
+            // A stall of the quorum is no reason to admit more proposals, so one commit can only
+            // about double the estimate.
             let confirmed = 2 * self.commit_time + Duration::from_millis(10);
             self.commit_time = now.since(since).min(confirmed);
         }
     }
 
-    /// Returns the number of rejected proposals.
+    /// Fails a held call as overloaded. Returns the number of its proposals.
     fn reject(&mut self, place: QueueTicket, now: Timestamp) -> u64 {
         let Some(call) = self.line.give_up(place, now) else {
             return 0;

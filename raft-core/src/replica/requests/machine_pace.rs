@@ -1,5 +1,5 @@
 //! Measures how many commands the state machine applies in a short time, so that admission control
-//! can keep its backlog that short (rule 398).
+//! can keep its backlog that short (see `handlers/admission.rs`).
 //!
 //! A batch takes a fixed time, such as a database's commit, plus a time for each further command.
 //! Only the latter counts, because smaller batches would not shorten the fixed time.
@@ -13,7 +13,8 @@ use crate::time::Timestamp;
 pub(crate) struct MachinePace {
     /// The number of its own proposals that this node may have in flight.
     window: f32,
-    /// The time of a batch with one command. `None` until there was one, or two of very different sizes.
+    /// The fixed time: that of a batch with one command. `None` until there was such a batch, or
+    /// two of very different sizes from which to estimate it.
     base: Option<f32>,
     /// The mean time of each further command, over the last [`MEAN_COMMANDS`].
     mean: f32,
@@ -106,12 +107,14 @@ impl MachinePace {
             return;
         };
 
-        // One slow command looks like a high fixed time, so that must be confirmed by the next batches.
+        // One slow command looks like a high fixed time, so limit how much a single batch can raise
+        // the estimate.
         let confirmed = self.base.map_or(measured, |base| 4.0 * base + 0.01);
         self.base = Some(measured.min(confirmed).min(batch.took));
     }
 
-    /// Only a larger batch can show that this time was fixed, so the window slowly widens until there is one.
+    /// The new window after a batch of one command. Only a larger batch can show whether its time
+    /// was a fixed cost, so the window slowly widens until there is one.
     fn window_after_one(&self, took: f32, share: f32) -> f32 {
         let probing = PROBING_WINDOW.min(self.window + 0.5);
         self.moved_window(1.0, took, share).max(probing)
@@ -122,7 +125,8 @@ impl MachinePace {
         let base = self.base.unwrap_or(batch.took / batch.commands);
         let took = batch.took - base;
 
-        // One very long command would otherwise keep the batches so small that they take long to outweigh it.
+        // Cap the sample. One very long command would otherwise shrink the batches so much that the
+        // mean takes long to recover.
         let counted = took.min(2.0 * BACKLOG) / further;
         self.mean += (counted - self.mean) * (further / MEAN_COMMANDS).min(1.0);
 

@@ -39,14 +39,15 @@ use crate::time::{ClusterTime, Timestamp, earliest};
 /// The time for which a forwarded proposal or a change of membership waits for a leader, in election timeouts.
 const LEADER_WAIT_TIMEOUTS: u32 = 10;
 
-/// All waiting callers. Each is answered, whatever happens to the node (rule 6).
+/// All waiting callers. Each is answered, even if the leadership is lost or the node stops.
 #[derive(Debug)]
 pub(crate) struct PendingRequests {
     /// Proposals and reads of this node.
     pub(crate) proposals: PendingProposals,
     /// Proposals that were forwarded to the leader.
     pub(crate) forwarding: Forwarding,
-    /// Other nodes that wait for this leader.
+    /// On a leader: the followers that wait for the responses to proposals that they have
+    /// forwarded.
     pub(crate) owed: OwedResponses,
     /// Changes of membership and transfers.
     pub(crate) administration: PendingChanges,
@@ -85,7 +86,8 @@ impl PendingRequests {
                 }
                 self.administration.committed(entries);
             }
-            // A snapshot does not show what has become of a change.
+            // A snapshot does not show the outcome of a membership change, so fail the callers that
+            // wait for it in the log.
             Effect::Restore(_) => self.administration.give_up(|_| true),
             Effect::MembershipChanged { membership, .. } => {
                 self.administration.membership_changed(membership);

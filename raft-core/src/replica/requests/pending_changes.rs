@@ -1,4 +1,9 @@
 //! Callers that wait for a change of membership, or for a transfer of leadership.
+//!
+//! The replica first stores the caller here, and then passes the request to the consensus core. The
+//! core's effects either answer the caller at once, or show that the operation has begun. If this
+//! node loses its leadership during a change, the caller waits for a while for the next leader's
+//! outcome to appear in the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,18 +22,18 @@ pub type ChangeResult = Result<LogId, ChangeMembershipError>;
 /// The result of a transfer of the leadership.
 pub type TransferResult = Result<NodeId, TransferLeadershipError>;
 
-/// The waiting callers. Each is answered, whatever happens to the node (rule 6).
+/// The waiting callers. Each is answered, even if the leadership is lost or the node stops.
 #[derive(Debug, Default)]
 pub(crate) struct PendingChanges {
-    /// The change that is being stepped.
+    /// The caller whose membership change the consensus core is handling now.
     changing: Option<oneshot::Sender<ChangeResult>>,
-    /// The changes that have begun.
+    /// The callers whose changes have begun and not ended.
     changes: Vec<BegunChange>,
-    /// The membership in force, if it has changed since the start.
+    /// The membership in force, if it has changed since the replica started.
     membership: Option<Arc<Membership>>,
-    /// The transfer that is being stepped.
+    /// The caller whose transfer request the consensus core is handling now.
     transferring: Option<oneshot::Sender<TransferResult>>,
-    /// The transfer in progress.
+    /// The caller whose transfer has begun and not ended.
     transfer: Option<oneshot::Sender<TransferResult>>,
 }
 
@@ -36,27 +41,31 @@ pub(crate) struct PendingChanges {
 #[derive(Debug)]
 struct BegunChange {
     reply: oneshot::Sender<ChangeResult>,
+    /// The first entry of the change.
     begun: LogId,
-    /// The voters at the end of the change. If the group settles with different ones, the change was aborted.
+    /// The voters that the change aims for. If the final membership has different ones, the change
+    /// was aborted.
     voters: BTreeSet<NodeId>,
     /// Set once this node no longer leads: the time until which the caller waits for the next leader.
     until: Option<Timestamp>,
-    /// One of those voters that has the data of a different group.
+    /// A joining voter that turned out to have the data of a different group, which explains an
+    /// abort.
     foreign: Option<NodeId>,
 }
 
 impl BegunChange {
-    /// The group has settled with `membership`, of the entry `at`.
+    /// Answers the caller, given the final `membership` and its entry `at`.
     fn settle(self, at: LogId, membership: &Membership) {
         let answer = match self.foreign {
             _ if *membership.voters() == self.voters => Ok(at),
             Some(node) => Err(ChangeMembershipError::DifferentGroup { node }),
             None => Err(ChangeMembershipError::Aborted { at }),
         };
-        // Fails if the caller has gone, as below.
+        // Sending fails only if the caller has gone, here and in the rest of this file.
         drop(self.reply.send(answer));
     }
 
+    /// Tells the caller that the leadership was lost, so the outcome is unknown.
     fn give_up(self) {
         let begun = self.begun;
         drop(
@@ -67,17 +76,19 @@ impl BegunChange {
 }
 
 impl PendingChanges {
-    /// Called before a change is stepped. The step answers it.
+    /// Stores the caller just before the core gets its change. The core's answer arrives in
+    /// `change_answered`.
     pub(crate) fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
         self.changing = Some(reply);
     }
 
-    /// Whether the change that is being stepped was not answered yet.
+    /// Whether the core has neither begun nor rejected the last requested change.
     pub(crate) fn awaits_answer(&self) -> bool {
         self.changing.is_some()
     }
 
-    /// Called before a transfer is stepped. The step may end it.
+    /// Stores the caller just before the core gets its transfer request. The core may end the
+    /// transfer at once.
     pub(crate) fn transfer_asked(&mut self, reply: oneshot::Sender<TransferResult>) {
         self.transferring = Some(reply);
     }
@@ -87,7 +98,8 @@ impl PendingChanges {
         self.transferring.is_some()
     }
 
-    /// Called after the step of a transfer. If the step has not ended it, it is in progress.
+    /// Called after the core has handled a transfer request. Unless it has ended that transfer at
+    /// once, the transfer is now in progress.
     pub(crate) fn transfer_begun(&mut self) {
         if let Some(reply) = self.transferring.take() {
             self.transfer = Some(reply);
@@ -99,7 +111,8 @@ impl PendingChanges {
         self.membership = Some(Arc::clone(membership));
     }
 
-    /// The change that is being stepped has begun with the membership in force, or was rejected.
+    /// Handles the core's answer to the requested change: its first entry, whose membership is now
+    /// in force, or a rejection.
     pub(crate) fn change_answered(&mut self, answer: Result<LogId, ChangeRefusal>) {
         let Some(reply) = self.changing.take() else {
             return;
@@ -132,7 +145,8 @@ impl PendingChanges {
         }
     }
 
-    /// This leader has committed the membership in force, which has no goal.
+    /// This leader has committed the final membership of a change, in the entry `at`. Answers the
+    /// callers whose changes began in this leadership.
     pub(crate) fn settled(&mut self, at: LogId) {
         if let Some(membership) = &self.membership {
             let own = self.changes.extract_if(.., |change| change.until.is_none());
@@ -140,15 +154,17 @@ impl PendingChanges {
         }
     }
 
-    /// The next leader continues the changes, which is the usual case if one takes this node's vote. The callers
-    /// wait until `until` for the outcome in the log.
+    /// This node no longer leads, which is usual if the change removes its own vote. The next
+    /// leader continues the changes, so the callers wait until `until` for the outcome to appear in
+    /// the log.
     pub(crate) fn leadership_lost(&mut self, until: Timestamp) {
         for change in &mut self.changes {
             change.until.get_or_insert(until);
         }
     }
 
-    /// These entries are committed. They may end changes that a later leader has continued or replaced.
+    /// Looks in newly committed entries for the outcome of changes that a later leader has
+    /// completed or overwritten.
     pub(crate) fn committed(&mut self, entries: &[Entry]) {
         if self.deadline().is_none() {
             return;
@@ -175,7 +191,7 @@ impl PendingChanges {
         self.changes.iter().filter_map(|change| change.until).min()
     }
 
-    /// Answers the callers that wait for a later leader until a time for which `is_over` holds.
+    /// Fails each caller that waits for a later leader, if `is_over` holds for its deadline.
     pub(crate) fn give_up(&mut self, is_over: impl Fn(Timestamp) -> bool) {
         let over = self
             .changes

@@ -1,7 +1,7 @@
 //! Callers that wait for proposals, by index and term, and for reads, by id.
 //!
-//! Whatever happens to the node, every caller in here is answered (rule 6): by the state machine's
-//! response, a rejection, a loss of leadership, its deadline, or the node's stop.
+//! Every caller in here is answered: by the state machine's response, a rejection, a loss of
+//! leadership, its deadline, or the node's stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub struct Responder {
 /// All callers that wait for the event loop.
 #[derive(Debug, Default)]
 pub(crate) struct PendingProposals {
-    /// The proposals that are being stepped, in order.
+    /// The proposals that the core has not yet accepted, rejected or forwarded, in order.
     proposed: ShortQueue<Responder>,
     /// Proposals in the log, by rising index. The responder is `None` if it was answered early.
     accepted: ShortQueue<(LogId, Option<Responder>)>,
@@ -64,12 +64,13 @@ impl PendingProposals {
         self.accepted.shrink();
     }
 
-    /// Called before a proposal is stepped. The step answers proposals in the same order.
+    /// Stores the caller before the core gets its proposal. The core answers proposals in the same
+    /// order.
     pub(crate) fn propose(&mut self, responder: Responder) {
         self.proposed.push_back(responder);
     }
 
-    /// The first of the stepped proposals have become these entries.
+    /// The core has appended the oldest queued proposals as these entries.
     pub(crate) fn accepted(&mut self, term: Term, indexes: &IndexRange) {
         let mut index = indexes.start;
         while index < indexes.end {
@@ -84,14 +85,14 @@ impl PendingProposals {
         }
     }
 
-    /// The next `count` of the stepped proposals are in no log.
+    /// The core has rejected the `count` oldest queued proposals. They are in no log.
     pub(crate) fn refused(&mut self, count: usize, reason: &Refusal) {
         for responder in self.take_proposed(count) {
             responder.answer(Err(ProposeError::refused(reason)));
         }
     }
 
-    /// Takes the next `count` of the stepped proposals, which are forwarded.
+    /// Takes the `count` oldest queued proposals, which the core has forwarded to the leader.
     pub(crate) fn take_proposed(&mut self, count: usize) -> impl Iterator<Item = Responder> {
         self.proposed.pop_each().take(count)
     }
@@ -187,7 +188,7 @@ impl PendingProposals {
         }
     }
 
-    /// The state machine will answer none of the proposals in the log.
+    /// Fails the callers of all proposals in the log, because the state machine has halted.
     pub(crate) fn abandon(&mut self) {
         for (appended, responder) in self.accepted.pop_each() {
             if let Some(responder) = responder {

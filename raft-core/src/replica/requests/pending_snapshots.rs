@@ -1,4 +1,7 @@
 //! Tracks the snapshot that is being taken, and the callers that wait for it.
+//!
+//! A *placeholder* is a snapshot that records only the position of a durable state machine. It is
+//! enough to purge the log, but callers and lagging members need a *whole* snapshot, with the data.
 
 mod failure;
 
@@ -32,7 +35,8 @@ struct Caller {
 pub(crate) struct Snapshotting {
     newest: Option<SnapshotMeta>,
     in_progress: bool,
-    /// Whether the snapshot waits for the end of a restore. This node may never learn that end.
+    /// Whether the snapshot waits for the end of a backup restore. This node may never learn of
+    /// that end.
     is_delayed: bool,
     /// Whether the core waits for the current snapshot.
     for_core: bool,
@@ -42,7 +46,8 @@ pub(crate) struct Snapshotting {
     deliveries: Vec<Delivery>,
     /// Whether the current snapshot may be a placeholder, because only the core has asked for it.
     is_for_purge: bool,
-    /// Whether a caller waits who is going to destroy the group.
+    /// Whether a caller waits for a last backup before destroying the group. That snapshot may use
+    /// the `disk_reserve`.
     precedes_destruction: bool,
     /// The free disk space when the current snapshot began, in bytes. Zero if it was not known.
     pub(crate) free_bytes_at_begin: u64,
@@ -163,13 +168,13 @@ impl Snapshotting {
         !std::mem::replace(&mut self.in_progress, true)
     }
 
-    /// The members that wait for a whole snapshot, and no longer do.
+    /// Removes and returns the members that wait for a whole snapshot.
     pub(crate) fn take_deliveries(&mut self) -> Vec<Delivery> {
         std::mem::take(&mut self.deliveries)
     }
 
-    /// The current snapshot must wait for a restore. Callers get an error now, because the duration
-    /// is unknown (rule 6).
+    /// The current snapshot must wait for a backup restore. Its callers get an error now, because
+    /// that may take any time.
     pub(crate) fn delayed(&mut self) {
         self.is_delayed = true;
         self.reject_all(&SnapshotError::Restoring);

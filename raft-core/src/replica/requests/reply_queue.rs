@@ -1,9 +1,9 @@
 //! Answers the callers of proposals and reads, with few wake-ups.
 //!
-//! Waking a task on a different single-threaded runtime costs a system call, and one turn of the
-//! event loop may answer a thousand callers. So the answers for each such runtime travel together:
-//! they wake one task there, which wakes the callers cheaply. A multi-threaded runtime batches its
-//! wake-ups itself.
+//! Waking a task on a different single-threaded runtime costs a system call, and one iteration of
+//! the event loop, a *turn*, may answer a thousand callers. So the answers for each such runtime
+//! travel together: they wake one task there, which wakes the callers cheaply. A multi-threaded
+//! runtime batches its wake-ups itself.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -41,7 +41,7 @@ enum Route {
     Queued(runtime::Id),
 }
 
-/// To the task that wakes the callers on one runtime.
+/// The channel to the task that wakes the callers on one runtime.
 type ReplyQueue = mpsc::UnboundedSender<Vec<Answer>>;
 
 /// The answers of a turn.
@@ -54,8 +54,8 @@ struct Answers {
 }
 
 thread_local! {
-    /// The answers of the current turn. `None` if no event loop has its turn on this thread. Each answer costs no more than
-    /// a push, because no other thread looks here.
+    /// The answers of the current turn. `None` unless an event loop is running a turn on this
+    /// thread. Each answer costs only a push, because no other thread uses this.
     static TURN: RefCell<Option<Answers>> = const { RefCell::new(None) };
 }
 
@@ -231,7 +231,7 @@ impl ReplyQueues {
     /// Begins a queue to `runtime`, unless another thread has just done so.
     fn begin(&self, runtime: &Handle) {
         let mut others = self.others.write();
-        // The queues to runtimes that have ended.
+        // Drop the queues to runtimes that have ended.
         others.retain(|(_, queue)| !queue.is_closed());
         if others.iter().all(|(other, _)| *other != runtime.id()) {
             let (queue, answers) = mpsc::unbounded_channel();
@@ -245,7 +245,8 @@ impl ReplyQueues {
 async fn deliver(mut queue: mpsc::UnboundedReceiver<Vec<Answer>>) {
     while let Some(answers) = queue.recv().await {
         drop(answers);
-        // The woken callers have their turn. With an empty queue they get it anyway, and to yield costs a system call.
+        // Let the woken callers run. If the queue is empty they run anyway, and yielding would cost
+        // a system call.
         if !queue.is_empty() {
             tokio::task::yield_now().await;
         }

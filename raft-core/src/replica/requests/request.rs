@@ -51,7 +51,8 @@ pub(crate) enum Request {
     ProposeMany(Vec<(Proposal, Responder)>, Conditions),
     Restore(Box<RestoreOrder>),
     Read(ReadMode, ReplySender<ReadResult>),
-    /// Asks for the status after more than this number of steps, or after this time.
+    /// Asks for the status once the core has handled more than this number of events, or after this
+    /// time.
     StatusAfter(u64, Duration, oneshot::Sender<Box<Status>>),
     Snapshot(
         Duration,
@@ -77,9 +78,11 @@ pub(crate) enum Request {
     ReadLog(LogRead),
     StartReplay(ReplayStart),
     Bootstrap(Box<Membership>, oneshot::Sender<Result<(), FoundError>>),
-    /// Gives the replica a turn, in which it notices that a caller has left or answered. An idle replica of a host has no other.
+    /// Only wakes the replica, so that it notices that a caller has left or has answered it. An
+    /// idle replica of a host would not run otherwise.
     Turn,
     Campaign,
+    /// Lets the only initial voter bootstrap its group.
     Found,
     Shutdown,
 }
@@ -141,7 +144,8 @@ impl Request {
             Self::SetConfig(_, reply) => {
                 let _ = reply.send(Err(SetConfigError::Stopped(reason.clone())));
             }
-            // These callers wait for the stop itself.
+            // Dropping these is enough: a caller that waits then gets the stop reason from its
+            // handle.
             Self::StatusAfter(..)
             | Self::Hold(_)
             | Self::Verify(..)
@@ -163,7 +167,8 @@ impl Request {
 /// Limits the size of a proposal, and the proposals between the handles and the event loop, in number and in
 /// bytes.
 ///
-/// One proposal always passes an empty queue, however large it is (rule 5).
+/// One proposal always passes an empty queue, however large it is, so that the byte limit never
+/// blocks it permanently.
 ///
 /// It has cache lines of its own, because every proposer writes it.
 #[derive(Debug)]

@@ -28,11 +28,12 @@ pub struct RestoreOrder {
     /// Holds at most one demand, because the replica waits for each answer.
     pub(crate) source: mpsc::UnboundedSender<Demand>,
     pub(crate) reply: oneshot::Sender<RestoreResult>,
-    /// Whether the restore is cancelled just before its first entry.
+    /// Whether this is a dry run, which is cancelled just before its first entry.
     pub(crate) is_check: bool,
 }
 
-/// Work that may block, for the owner of the backup's bytes. The replica needs a turn after each answer.
+/// A request to the owner of the backup's bytes, for work that may block. Wake the replica after
+/// each answer.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Demand {
@@ -58,9 +59,11 @@ pub enum Demand {
 pub struct OpenedBackup {
     /// The description of the bytes that will be read.
     pub backup: SnapshotMeta,
-    /// Whether the node has purged its log behind a placeholder.
+    /// Whether the node has purged its log after a *placeholder* snapshot, which records only the
+    /// state machine's position.
     pub uses_placeholders: bool,
-    /// The bytes between two chances to purge the log (`replica/workers/spooling.rs`). `None` if the node has no spool.
+    /// The number of backup bytes between two chances to purge the log. `None` unless the node
+    /// moves the chunks out of the log as they arrive (see `replica/workers/spooling.rs`).
     pub purge_step_bytes: Option<u64>,
 }
 

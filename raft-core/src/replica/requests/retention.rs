@@ -19,8 +19,11 @@ pub(crate) struct Hold {
     needs_snapshot: bool,
     /// The stores may grow by this many bytes while a removal waits for it.
     pub(crate) bytes_max: u64,
+    /// Whether the claim was given up, usually because it exceeded `bytes_max`.
     is_overrun: AtomicBool,
-    /// The first jump that has passed the position: the index after which it has purged no command, and its landing.
+    /// Set when a backup restore first makes the log skip past `position` (a *jump*, see
+    /// `consensus/snapshot/jump.rs`): the index after which the purged log had no command, and the
+    /// position to which the log has skipped.
     jump: OnceLock<(LogIndex, LogId)>,
 }
 
@@ -29,8 +32,9 @@ pub(crate) struct Hold {
 pub(crate) enum Removal {
     /// Purges the log through this entry.
     Entries(ChainLink),
-    /// Removes the snapshots that end at `through` or before, except the newest `count`. If `spared` is older than those, it takes
-    /// the place of their oldest. A store may be unable to do that, so holds do not rely on it.
+    /// Removes the snapshots that end at `through` or before, except the newest `count`. If the
+    /// snapshot at `spared` is older than those, it is kept instead of the oldest of them. A store
+    /// may be unable to do that, so holds do not rely on it.
     Snapshots {
         count: usize,
         through: LogIndex,
@@ -42,8 +46,9 @@ pub(crate) enum Removal {
 #[derive(Debug)]
 pub(crate) struct Retention {
     holds: Vec<Weak<Hold>>,
-    /// The last indexes of the stored snapshots, except older ones than that of the start. Zero stands for the empty state.
-    /// They are sorted. A set would take room for eleven in every replica.
+    /// The last indexes of the stored snapshots, sorted, from the one that the node started with.
+    /// Zero stands for the empty state. Not a `BTreeSet`, which would allocate room for eleven in
+    /// every replica.
     snapshots: Vec<LogIndex>,
     /// The removals that wait, each with the value of `written` when it was due.
     deferred: Vec<(Removal, u64)>,
@@ -51,7 +56,7 @@ pub(crate) struct Retention {
     pub(crate) deferrals: u32,
     /// The bytes that were stored while a removal waited.
     written: u64,
-    /// A full disk keeps nothing for subscriptions.
+    /// While the disk is full, every hold that blocks a removal is given up.
     pub(crate) disk_is_full: bool,
 }
 
@@ -75,7 +80,8 @@ impl Hold {
         self.is_overrun.store(true, Ordering::Relaxed);
     }
 
-    /// The landing of a jump, if that jump is the first change of the state at `next` or later.
+    /// The position to which a backup restore has made the log skip, if that restore is the first
+    /// change of the state at `next` or later.
     pub(crate) fn landing_from(&self, next: LogIndex) -> Option<LogId> {
         let &(after, landing) = self.jump.get()?;
         (after < next && next <= landing.index).then_some(landing)
@@ -105,7 +111,8 @@ impl Retention {
         self.holds.push(hold);
     }
 
-    /// Tells the subscriptions of a jump, whose entry they can no longer read.
+    /// Tells the subscriptions that a backup restore has made the log skip to `landing`, because
+    /// they can no longer read that entry.
     pub(crate) fn note_jump(&self, after: LogIndex, landing: LogId) {
         for hold in self.holds.iter().filter_map(Weak::upgrade) {
             if hold.position.load(Ordering::Relaxed) < landing.index.get() {

@@ -1,4 +1,4 @@
-//! A queue of callers that still serves some of them in time under overload (rule 399).
+//! A queue of callers that still serves some of them in time under overload.
 //!
 //! Normally it is first in, first out. But once the wait is longer than the callers' timeout, each
 //! would be served just as it gives up, and none would succeed. The queue then prefers *fresh*
@@ -26,7 +26,7 @@ pub(crate) struct WaitingLine<T> {
     /// The callers by origin, so that none overtakes an earlier one from the same task.
     ordered: BTreeSet<(Origin, QueueTicket)>,
     next_serial: u64,
-    /// The number of callers that it has served.
+    /// The number of callers that the queue has served.
     served: u64,
     /// `None` until a caller has given up.
     timeout: Option<Timeout>,
@@ -73,7 +73,7 @@ const FRESH_PARTS: u32 = 6;
 /// overload, each such attempt wastes the work of about one timeout.
 const SKIPPING_TIMEOUTS_MAX: u32 = 4;
 
-/// The owner of a line may notice this late that a caller has left.
+/// The longest time that the queue's owner takes to notice that a caller has left.
 pub(crate) const NOTICED_WITHIN: Duration = Duration::from_millis(50);
 
 impl Origin {
@@ -164,7 +164,8 @@ impl<T> WaitingLine<T> {
         Some(caller)
     }
 
-    /// Learns from a caller whose turn came so late that it has given up afterwards.
+    /// Updates the estimated timeout for a caller that was served so late that it gave up
+    /// afterwards.
     pub(crate) fn note_late_turn(&mut self, place: QueueTicket, now: Timestamp) {
         self.learn(now.since(place.since), true, now);
     }

@@ -13,7 +13,7 @@ pub(crate) struct SnapshotFailure {
     /// The error, as text.
     pub(crate) detail: String,
     pub(crate) cause: FailureCause,
-    /// Whether a placeholder would have been enough.
+    /// Whether the snapshot was only needed to purge the log.
     pub(crate) was_for_purge: bool,
     pub(crate) retry_at: Timestamp,
     pause: Duration,
@@ -66,7 +66,8 @@ impl SnapshotFailure {
         }
     }
 
-    /// Plans the next look at whether a retry is possible. The failure of a retry replaces that time.
+    /// Schedules the next check of whether a retry is possible. If a retry fails, its backoff
+    /// replaces that time.
     pub(crate) fn look_again(&mut self, now: Timestamp) {
         self.retry_at = now + PAUSE_MIN;
     }
