@@ -27,7 +27,8 @@ impl Replica {
         }
     }
 
-    /// `node` has stated its address. In a host most replicas have it in their membership, and keep no copy.
+    /// Records the address that `node` has announced for itself. On a host, most replicas already
+    /// have that address in their membership, and keep no copy.
     pub(crate) fn state_address(&mut self, node: NodeId, address: &str) {
         if !self.is_hosted || self.stated_addresses.is_news(node, address) {
             self.stated_addresses.state(node, address.to_owned());
@@ -47,8 +48,8 @@ impl Replica {
             checked.map_err(ChangeError::InvalidAddress)?;
         }
 
-        // A member that is silent counts for no quorum until it is heard again, so any address is safe for it. Nobody dials a sole
-        // member, and its address may be a placeholder.
+        // A silent member counts for no quorum until it is heard again, so any address is safe for
+        // it. Nobody dials a sole member, so its old address may be a dummy.
         let is_alone = status.membership.members().len() == 1;
         let is_in_doubt = |(node, address): &(NodeId, &str)| {
             !is_alone
@@ -78,7 +79,8 @@ impl Replica {
             return;
         }
         if self.raft.leadership().role != RoleName::Leader {
-            // Only a leader can tell that a report is false, so a former one would repeat it forever.
+            // Only a leader can tell that a second-hand address is false. So forget such addresses
+            // here, or a former leader would report them permanently.
             self.stated_addresses.doubt_hearsay(|_| true);
             for (node, address) in self.stated_addresses.due(self.now) {
                 self.push_event(Event::MemberMoved { node, address });
@@ -133,7 +135,8 @@ impl Replica {
         self.output(Output::JoinEpoch(epoch));
         self.push_event(Event::EpochJoined(epoch));
 
-        // A start in that epoch would find the same.
+        // The state machine may have applied commands that the recovery has discarded. A restart in
+        // the new epoch would detect the same (see `startup/outlived.rs`).
         if Term::ZERO < self.kept_term && self.kept_term < epoch.first_term() {
             self.raft.set_outlived();
             self.verifying.get_or_insert_default();

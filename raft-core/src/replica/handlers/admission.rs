@@ -1,5 +1,4 @@
-//! Admission control: keeps an overload from building a long backlog in the log (rules 398 and
-//! 419).
+//! Admission control: keeps an overload from building a long backlog in the log.
 //!
 //! An entry must be applied even if its caller has left, so such a backlog would be an outage. Each
 //! member therefore admits only as many of its own proposals as its state machine can apply soon.
@@ -130,7 +129,7 @@ impl Replica {
     fn must_hold(&self, conditions: Conditions) -> bool {
         let may_be_accepted =
             || conditions.forward || self.raft.leadership().role == RoleName::Leader;
-        // The first proposal of a turn asks for all.
+        // Check only for the first proposal of a batch. The result holds for the rest.
         let waits_for_quorum = || self.pending.proposals.queued() == 0 && self.is_commit_late();
         (self.is_holding() || !self.has_room() || waits_for_quorum()) && may_be_accepted()
     }
@@ -145,9 +144,11 @@ impl Replica {
         COMMIT_WAIT_MIN.max(self.raft.config().election_timeout)
     }
 
-    /// The size of the held proposals that may go to the quorum now. A call that begins within it may exceed it.
+    /// The number of bytes of held proposals that may be admitted now. The last admitted call may
+    /// exceed it.
     fn bytes_for_quorum(&mut self) -> usize {
-        // Without a leader they are rejected, and their callers try elsewhere.
+        // Without a leader the proposals are rejected, so release them all, and let their callers
+        // try elsewhere.
         if self.raft.leadership().leader.is_none() {
             return usize::MAX;
         }
@@ -189,7 +190,8 @@ impl Replica {
             return true;
         }
 
-        // The machine of a former leader may hang, and the new leader answers without it.
+        // Count only the proposals of this node's current role. A former leader's state machine may
+        // hang, and the new leader answers without it.
         let leadership = self.raft.leadership();
         let under_way = match (leadership.role, leadership.leader) {
             (RoleName::Leader, _) => appended,
@@ -221,7 +223,8 @@ impl Replica {
         }
 
         if self.held.is_none() {
-            // The measurement begins now, and the time of earlier commits is unknown.
+            // The measurement begins now. Discard the bytes of earlier commits, whose time is
+            // unknown.
             self.raft.take_delivered_bytes();
         }
         self.held.get_or_insert_default().hold(call, self.now);
@@ -232,7 +235,8 @@ impl Replica {
             self.admit(proposal, responder, conditions);
         }
         if conditions.in_order {
-            // A rejection must not concern the next call.
+            // A rejection also rejects the rest of an ordered batch, so keep the next call out of
+            // this one.
             self.flush_proposals();
         }
     }
@@ -240,7 +244,8 @@ impl Replica {
     #[inline(always)] // A call would copy every proposal.
     fn admit(&mut self, proposal: Proposal, responder: Responder, conditions: Conditions) {
         if self.withheld_reason().is_some() {
-            // The response would come from this state. A leader is about to hand over.
+            // The response would come from a state that must not be served. A leader with such a
+            // state is about to transfer its leadership.
             let leader = self
                 .raft
                 .leadership()

@@ -2,8 +2,8 @@
 //!
 //! A core that has stored nothing has promised nothing, so it can be replaced by the core that a
 //! restart with this membership would create. The new core treats its first entry as durable a
-//! moment early. That is safe, because every vote and acknowledgement needs a new term first, and
-//! that write comes later in the same ordered stream (rule 1).
+//! moment early. That is safe, because every vote and acknowledgement must wait until a new term is
+//! durable, and that write comes later in the same ordered stream.
 
 use tokio::sync::oneshot;
 
@@ -107,7 +107,7 @@ pub(crate) fn check_initial_membership(
     if !membership.is_founding() || membership.founding().is_some() {
         return Err("it is that of an existing group: use Membership::of_voters".into());
     }
-    // No node dials a sole member, so it may have a placeholder such as port 0.
+    // No node dials a sole member, so it may have a dummy address such as port 0.
     match membership.members().len() {
         1 => Ok(()),
         _ => (form.check_members(membership, None)).map_err(|error| error.to_string()),

@@ -8,8 +8,9 @@ use crate::replica::builds::message::BuildMessage;
 use crate::replica::peer_request::PeerRequest;
 
 impl Replica {
-    /// An append from `leader` begins beyond the end of this log. If the log is new, the leader learns so before the
-    /// rejection, which follows on the same lane. If only this message is lost, the replica replays the log.
+    /// Called when an append from `leader` begins beyond the end of this log. If the log is new,
+    /// tells the leader so. The message arrives before the rejection of the append, which follows
+    /// on the same lane. If only this message is lost, the replica replays the log.
     #[cold]
     pub(super) fn announce_new_log(&mut self, leader: NodeId) {
         let is_new = self.raft.last_index() <= LogIndex::FIRST || self.raft.is_repairing();
@@ -37,7 +38,8 @@ impl Replica {
         let own_foreign = tracker.foreign_through();
 
         match message {
-            // No snapshot can be taken during a restore, which may need this member to end.
+            // No snapshot can be taken during a backup restore, and the restore may need this
+            // member to finish. So let the member replay the log.
             BuildMessage::NewLog if self.restoring.is_some() => {}
             BuildMessage::NewLog => {
                 let floor = if builds_differ { log_end } else { own_foreign };
@@ -50,7 +52,8 @@ impl Replica {
         }
     }
 
-    /// The entry that a snapshot must reach, so that this replica replays no foreign command after it.
+    /// The last committed entry that is *foreign*: already in the log when the current build first
+    /// started. A snapshot for this replica must reach it, so that no such command is replayed.
     pub(super) fn committed_foreign_end(&self) -> LogIndex {
         let committed = self.raft.term_and_commit().1;
         self.builds.as_ref().map_or(LogIndex::ZERO, |tracker| {
@@ -58,7 +61,9 @@ impl Replica {
         })
     }
 
-    /// The leader has no snapshot for this replica. A state from foreign commands is better than none.
+    /// Called when the leader has no snapshot for this replica. Falls back on rebuilding the state
+    /// from the local stores, if possible: replaying an earlier build's commands is better than
+    /// having no state.
     pub(super) fn rebuild_locally(&mut self) {
         if let Some(reason) = self
             .builds

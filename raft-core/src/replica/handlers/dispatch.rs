@@ -56,7 +56,8 @@ impl Replica {
             // The core would take a request to campaign as the permission to bootstrap a group of
             // one.
             Request::Campaign if self.raft.waits_to_be_founded() => {}
-            // The core would keep that permission after it has forgotten the member that it heard.
+            // Ignore the request to bootstrap. The core would keep that permission even after it
+            // has forgotten that it heard a member of an existing group.
             Request::Found if self.raft.has_heard_group() => {}
             Request::Campaign | Request::Found => self.push_event(Event::CampaignRequested),
             Request::Shutdown => self.shut_down(),

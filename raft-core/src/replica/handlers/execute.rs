@@ -21,7 +21,7 @@ use crate::replica::workers::log_reader::Fetch;
 use crate::report::{InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName};
 
 impl Replica {
-    /// Executes one effect, or turns it into outputs. Never steps the core.
+    /// Executes one effect, or turns it into outputs. Never passes an event to the core itself.
     pub fn execute(&mut self, effect: Effect) {
         self.pending.hear(&effect, self.now);
 
@@ -43,21 +43,25 @@ impl Replica {
             })),
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
-                // A healed member asks for the comparison that ends its finding.
+                // If this snapshot replaces a diverged state, keep the findings: the member then
+                // asks for the comparison that clears it.
                 let is_healed = self.is_healing();
                 if !is_healed {
                     self.raft.forget_findings();
                 }
-                // The snapshot may stand for commands that nobody has compared. A first state has none.
+                // The snapshot may contain commands whose results were never compared, so schedule
+                // a comparison. A new replica's first snapshot needs none.
                 if !self.is_new() {
                     self.schedule.note_change(meta.id().index, self.now);
                 }
                 self.withdraw_feed();
-                // A replica that only lacks its state keeps its log.
+                // The snapshot has not always replaced the log: a replica that only lacks its state
+                // keeps its log.
                 if self.raft.status().purged >= meta.id().index {
                     self.installed = meta.id().index;
                 }
-                // Otherwise the snapshot is for the next program.
+                // A replica that waits for an upgrade leaves the snapshot for the upgraded program
+                // to load.
                 if self.unknown_entry().is_none() {
                     self.restores += 1;
                     self.output(Output::Apply(Job::Restore(meta)));
@@ -129,7 +133,8 @@ impl Replica {
         self.counters.writes += 1;
         self.last_write = write.sequence;
         self.retention.appended(&write.append);
-        // A purge beyond the applied entries installs a snapshot, which cannot wait. Nor can the purge of a jump.
+        // A purge may be deferred for a subscription, unless it installs a snapshot: one beyond the
+        // applied entries, or the backup to which a restore makes the log skip.
         write.purge_through = write.purge_through.filter(|through| {
             through.id.index > self.applied
                 || through.id.index == self.installed
@@ -171,7 +176,8 @@ impl Replica {
             self.latency.given_to_machine(last.index(), count, self.now);
         }
 
-        // A member that catches up knows as committed only the entries that it has.
+        // While a member catches up, its commit index covers only the entries that it has. So also
+        // use the leader's, to log the real end of the replay.
         let committed = self.raft.term_and_commit().1;
         let committed = committed.max(self.history_end.unwrap_or_default());
         self.replay.begin(committed, self.now);
@@ -194,7 +200,8 @@ impl Replica {
             self.publish_leader_heard(0);
             self.history_end
                 .get_or_insert(self.raft.term_and_commit().1);
-            // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
+            // While this node caught up, an old membership may have replaced its address, and no
+            // other member may be left to report the current one.
             self.state_own_address();
         }
 
@@ -238,7 +245,7 @@ impl Replica {
 
     fn leaderless(&mut self, lasts: Duration, reason: LeadershipReason) {
         let node = self.identity.node;
-        // A sole voter has reported its obstacle, which says more.
+        // A sole voter that waits to be bootstrapped has already logged that more specific reason.
         if !self.raft.waits_to_be_founded() {
             log!(self, warn, %node, ?lasts, %reason, "no leader is known");
         }
@@ -331,7 +338,7 @@ impl Replica {
     }
 
     fn dropped(&mut self, invalid_message: InvalidMessage) {
-        /// Further nodes of different groups are only counted.
+        /// The number of peers from different groups that are reported. Further ones are not.
         const FOREIGN_MAX: usize = 64;
 
         if let InvalidMessage::OtherFounding { from, ours, theirs } = invalid_message {

@@ -1,11 +1,12 @@
 //! Makes all members begin with the same state when their state machine is a user's existing
-//! database (rule 407).
+//! database.
 //!
 //! Such a database may have rows that are in no log, so replaying the log does not make the members
 //! equal. A new replica therefore votes and stores entries, but applies none until it has restored
 //! its leader's snapshot. Its callers wait, as they do while a snapshot loads.
 //!
-//! In a new group no member has a state yet, and the databases are compared:
+//! In a new group no member has a state yet, and the databases are compared. To *measure* a
+//! database is to compute its snapshot's size and checksum, and its digest.
 //!
 //! 1. The leader answers each request for a snapshot with `NoSnapshot`.
 //! 2. Each member measures its database, and offers it with its next request.
@@ -30,10 +31,12 @@ impl Replica {
         self.raft.integrity() == Integrity::New
     }
 
-    /// Takes the next step that is due. Returns whether there was one.
+    /// Does the next thing that is due: a follower requests a snapshot, and a leader tries to
+    /// choose a database. Returns whether it did anything.
     pub(super) fn seek_first_state(&mut self) -> bool {
         let leadership = self.raft.leadership();
-        // A snapshot beyond its log would replace the entries that a subscriber may want.
+        // Catch up on the log before the first request. A snapshot beyond this log would replace
+        // entries that a subscriber may want.
         let has_log = self.first_state().asked_in.is_some() || self.raft.has_heard_entries();
         let may_ask = has_log && self.raft.last_index() >= BOOTSTRAP && self.restores == 0;
         let Some(leader) = leadership.leader.filter(|_| may_ask) else {
@@ -62,7 +65,8 @@ impl Replica {
         true
     }
 
-    /// On a leader. Returns whether it has chosen.
+    /// On a leader: chooses the group's first state and announces it, if the voters' offers allow
+    /// that. Returns whether it has chosen.
     fn choose_first_state(&mut self) -> bool {
         let own = self.identity.node;
         let membership = self.raft.membership_in_force().1;
@@ -148,7 +152,8 @@ impl Replica {
         Some(undecided.describe(self.is_hosted))
     }
 
-    /// The leader has no state to send, so this replica's database may be needed.
+    /// Measures this replica's database if necessary. The leader has no state to send, so the
+    /// database may be needed.
     pub(super) fn measure_database(&mut self) {
         // A machine that has declined its snapshot may give one now.
         let known = self.first_state().database;
@@ -180,7 +185,8 @@ impl Replica {
     }
 
     pub(super) fn hear_choice(&mut self, choice: Choice) {
-        // This member may have made an offer to a later leader, who chooses again.
+        // Ignore the choice of an earlier term: this member may have made an offer to a later
+        // leader, which chooses again.
         if !self.is_new() || self.restores > 0 || choice.term != self.raft.leadership().term {
             return;
         }
@@ -202,7 +208,8 @@ impl Replica {
                 info,
                 "the group begins with the database of a different member, whose snapshot this node awaits"
             );
-            // A leader that was chosen has a snapshot now.
+            // If the leader's database was chosen, the leader has a snapshot now, so ask again at
+            // once.
             if choice.is_of_leader {
                 self.remedies().asks_at = None;
             }

@@ -15,6 +15,10 @@
 //!
 //! Leader and member both digest the state at that snapshot, before any further command. If those
 //! digests differ, the digest or the snapshot is faulty, and no healing can help.
+//!
+//! The *findings* are the replicated result of the last comparison (see
+//! `replica/verification/mod.rs`). An *amendment* appends them again, with a healing added or with
+//! all healings dismissed.
 
 use tokio::sync::oneshot;
 
@@ -55,7 +59,8 @@ impl Replica {
         self.verifying.as_ref()?.healing.obstacle.clone()
     }
 
-    /// The last conclusion, unless it is known to be that of a different build.
+    /// The leader's decisions after the last comparison, unless they are known to concern a
+    /// different build.
     fn conclusion(&self) -> Option<&Conclusion> {
         let conclusion = self.raft.last_findings()?.conclusion.as_ref()?;
         let own = self.builds.as_ref().map(|tracker| tracker.build());
@@ -71,7 +76,8 @@ impl Replica {
         Some((at, self.conclusion().filter(|_| is_own)?))
     }
 
-    /// Takes the next step that is due. Returns whether there was one.
+    /// Does the next thing that is due for an amendment or for this member's healing. Returns
+    /// whether it did anything.
     pub(super) fn continue_healing(&mut self) -> bool {
         if self.continue_amendments() {
             return true;
@@ -135,7 +141,7 @@ impl Replica {
         true
     }
 
-    /// The state after the entry `at` is frozen for its copy.
+    /// Requests the copy, now that the applier has frozen the state after the entry `at`.
     pub(super) fn on_copy_frozen(&mut self, at: LogIndex, view: SnapshotView) {
         let Some(attempt) = &mut self.healing().attempt else {
             self.healing().is_copying = false;
@@ -185,7 +191,8 @@ impl Replica {
         }
     }
 
-    /// Resumes with its own state, unless a snapshot is already replacing that.
+    /// Abandons the healing and resumes with this member's own state, unless a snapshot is already
+    /// replacing that.
     pub(super) fn give_up_healing(&mut self) {
         if self.restores == 0 && self.healing().attempt.take().is_some() && self.is_healing() {
             self.raft.set_healing(Integrity::Intact);
@@ -202,7 +209,8 @@ impl Replica {
         }
     }
 
-    /// Serves the request of a member that the comparison at `order` has told to heal. `copy` is set once that is durable.
+    /// On a leader: serves the request of a member that the comparison at `order` has told to heal.
+    /// `copy` is set once the member's copy of its state is durable.
     pub(super) fn help_to_heal(&mut self, member: NodeId, order: LogIndex, copy: Option<Healed>) {
         if !self.may_heal(member, order) {
             self.remedies().requests.remove(&member);
@@ -268,7 +276,8 @@ impl Replica {
             && !self.remedies().keeps_failing(member)
     }
 
-    /// The digest of a state at a snapshot is computed, which this member has sent or restored.
+    /// Records the digest of the state at a snapshot that this member has sent as the leader, or
+    /// has restored.
     pub(super) fn on_snapshot_digested(&mut self, digested: &Digested) {
         let Some(digest) = digested.digest() else {
             return;
@@ -288,7 +297,8 @@ impl Replica {
         dismissals.push(reply);
     }
 
-    /// Rounds and amendments take turns, so that each builds on the findings of the one before it.
+    /// Whether no verification round or amendment is in progress. Only one runs at a time, so that
+    /// each builds on the previous findings.
     pub(super) fn may_amend(&mut self) -> bool {
         self.verifying().round.is_none() && self.healing().amendment.is_none()
     }

@@ -35,7 +35,8 @@ impl Replica {
     #[inline]
     pub(crate) fn begin_input(&mut self, now: Timestamp, queues: &mut Option<Box<Queues>>) {
         self.now = now;
-        // An idle core has made no step for long, and its status would be old.
+        // An idle core may have handled no event for a long time, so its status would use an old
+        // time.
         self.raft.note_time(now);
         std::mem::swap(&mut self.queues, queues);
     }
@@ -82,15 +83,18 @@ impl Replica {
         }
     }
 
-    /// Records when `peer` was last `heard`. A link fails only some time later, and that delay must
-    /// not count as contact with the leader.
+    /// Publishes when `peer` was really last `heard`, if it is the leader. The failure of a link
+    /// between hosts is detected only some time later, and that delay must not count as contact
+    /// with the leader.
     pub(crate) fn publish_end_of_link(&mut self, peer: NodeId, heard: Timestamp) {
         if self.shows_delegation && self.raft.leadership().leader == Some(peer) {
             self.publish_leader_heard(heard.as_nanos().saturating_add(1));
         }
     }
 
-    /// While the link works, the leader counts as heard until the end of a delegation.
+    /// If the host's heartbeats no longer stand in for the leader's (the *delegation* has ended),
+    /// publishes the current time as the last leader contact. The link still works, so the leader
+    /// counts as heard until now.
     pub(crate) fn publish_end_of_delegation(&mut self) {
         let leader = self.raft.leadership().leader;
         if self.shows_delegation && !leader.is_some_and(|leader| self.raft.is_delegated(leader)) {

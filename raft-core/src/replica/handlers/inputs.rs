@@ -90,7 +90,8 @@ impl Replica {
     }
 
     fn on_message(&mut self, message: Message) {
-        // It may have waited in the inbox while this node joined a later recovery epoch.
+        // Drop a message from a leader of an earlier recovery epoch. It may have waited in the
+        // inbox while this node joined the later one.
         let is_from_leader = matches!(message.body, Body::Append { .. } | Body::Heartbeat { .. });
         if is_from_leader && message.term < self.identity.epoch.first_term() {
             return;
@@ -138,7 +139,7 @@ impl Replica {
         match completion {
             Completion::Persisted(persisted, took) => {
                 self.counters.log_syncs += persisted.log_syncs;
-                // A host counts each commit once.
+                // On a host many replicas share one fsync, and the host records its latency once.
                 if !self.is_hosted {
                     let log_sync = &mut self.latency.measured.lock().log_sync;
                     log_sync.record(took, persisted.log_syncs);
@@ -221,7 +222,8 @@ impl Replica {
     /// Handles the progress of the state machine: first answers callers, then tells the core, which may
     /// release reads.
     fn on_progress(&mut self, mut progress: Progress) {
-        // First, so that no reader sees a state together with the entry that finds it wrong.
+        // Handle the findings first, so that no read sees a state after the entry that declares it
+        // diverged.
         if let Some(applied) = progress.verification.take() {
             self.on_verification_applied(*applied);
         }

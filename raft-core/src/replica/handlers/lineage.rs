@@ -1,6 +1,6 @@
 //! Keeps a replica from installing a snapshot of a forked history. The inbox checks each snapshot
-//! as it arrives, so the replica gives it the current history, and handles the snapshots that it
-//! rejects.
+//! as it arrives, so the replica gives it a summary of its own history, the *lineage*, and handles
+//! the snapshots that the inbox rejects.
 
 use crate::id::Term;
 use crate::replica::Replica;
@@ -10,8 +10,8 @@ use crate::snapshot::SnapshotMeta;
 use crate::snapshot::lineage::{Lineage, Objection};
 
 impl Replica {
-    /// The history for the inbox, if that needs a newer one. Entries of the current leader need none, because its snapshots
-    /// continue them.
+    /// The current lineage, if the inbox needs an update. New entries from the current leader need
+    /// none, because that leader's snapshots continue them.
     #[inline]
     pub(crate) fn take_lineage(&mut self) -> Option<Lineage> {
         std::mem::take(&mut self.has_new_lineage).then(|| self.raft.lineage())
@@ -22,7 +22,8 @@ impl Replica {
         std::mem::take(&mut self.is_left_out)
     }
 
-    /// The inbox may have judged by an outdated history, so the snapshot is compared again.
+    /// Handles a snapshot that the inbox has rejected. The inbox's lineage may have been outdated,
+    /// so the snapshot is checked again.
     #[cold]
     pub(super) fn on_snapshot_rejected(&mut self, term: Term, meta: &SnapshotMeta) {
         self.has_new_lineage = true;

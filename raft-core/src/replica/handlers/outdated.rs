@@ -1,5 +1,4 @@
-//! Keeps a member in the quorum when its program is too old to understand a committed entry (rules
-//! 305 to 307).
+//! Keeps a member in the quorum when its program is too old to understand a committed entry.
 //!
 //! The replica waits for an upgrade instead of stopping. It still votes, stores entries, and sends
 //! the snapshot that it has. It applies nothing, answers no client, and transfers its leadership.

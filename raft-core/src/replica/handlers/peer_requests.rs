@@ -36,7 +36,8 @@ impl Replica {
     /// Handles the `request` that `message` carries, unless it comes from outside the group.
     #[cold]
     pub(super) fn receive_peer_request(&mut self, message: Message, request: PeerRequest) {
-        // A restore also asks members that have no membership yet, so the core checks that sender.
+        // A backup restore also asks members that have no membership yet, so let the core check the
+        // sender. The request then comes back in `on_responses_accepted`.
         if matches!(request, PeerRequest::Restore(_)) {
             return self.push_event(Event::Received(message));
         }
@@ -52,7 +53,8 @@ impl Replica {
         }
     }
 
-    /// The core has accepted the sender of these responses.
+    /// Handles a restore message that travels as these responses, after the core has accepted its
+    /// sender.
     pub(super) fn on_responses_accepted(&mut self, responses: &[(LogId, Bytes)]) {
         if let Some(PeerRequest::Restore(notice)) = PeerRequest::decode(responses) {
             self.on_restore_notice(notice);

@@ -8,7 +8,8 @@ use crate::replica::Replica;
 use crate::replica::program::{HookSlot, LastVersions};
 
 impl Replica {
-    /// The versions that the service remembers are those of the user's machine, and say nothing about an internal one.
+    /// Sets the hooks. The command versions that the service remembers are those of the user's
+    /// state machine, so an internal group ignores them.
     pub(crate) fn set_hooks(&mut self, hooks: HookSlot, is_internal: bool) {
         self.hooks = Some(hooks);
         self.uses_last_versions = !is_internal;
@@ -19,7 +20,8 @@ impl Replica {
         self.raft.set_last_versions(versions);
     }
 
-    /// Called before the core gets commands. So an announcement need not visit each replica of a host.
+    /// Refreshes the members' command versions just before the core gets commands, so that an
+    /// announcement need not update every replica of a host.
     #[inline]
     pub(super) fn update_last_versions(&mut self) {
         if self.raft.knows_unused_version()

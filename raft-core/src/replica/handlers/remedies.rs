@@ -1,5 +1,9 @@
-//! Keeps clients away from a state that is corrupt, missing or diverged, and gets the leader's help
-//! to replace it. The log and the vote are never touched (rules 228 to 230).
+//! Keeps clients away from a state machine whose data (its *state*) is corrupt, missing or
+//! diverged, and gets the leader's help to replace that state. The Raft log and the vote are never
+//! touched.
+//!
+//! A *finding* marks a member as suspect after a comparison of the members' states (see
+//! `replica/verification/mod.rs`).
 //!
 //! | the member's state | it serves | the leader | then |
 //! |---|---|---|---|
@@ -51,7 +55,7 @@ impl Replica {
         self.bad_state_rejection().or_else(withheld)
     }
 
-    /// The error for stored snapshots, if even those must not leave this replica.
+    /// The error for sending a stored snapshot, if even those must not leave this replica.
     pub(super) fn bad_state_rejection(&self) -> Option<SnapshotError> {
         if let Some((error, _)) = &self.verifying.as_ref()?.remedies.failed_check {
             return Some(rejection_for(error));
@@ -83,7 +87,8 @@ impl Replica {
         })
     }
 
-    /// Whether a finding, or the integrity of its own state, needs the records in `verifying`.
+    /// Whether `verifying` must be kept, because this replica's state is not intact or there are
+    /// lasting findings.
     pub(crate) fn has_remedies(&self) -> bool {
         self.raft.integrity() != Integrity::Intact
             || self.raft.last_findings().is_some_and(Findings::must_last)
@@ -117,6 +122,8 @@ impl Replica {
         self.on_snapshot_ended(&Err(rejection));
     }
 
+    /// Marks the state as possibly corrupt. It stays in use, because the check may fail on every
+    /// member.
     fn doubt_state(&mut self, error: StateMachineError) {
         if self.raft.integrity() != Integrity::Intact {
             return;
@@ -145,7 +152,8 @@ impl Replica {
         }
     }
 
-    /// Takes the next step that is due. Returns whether there was one.
+    /// Does the next thing that is due: reports a finished check to a member, or sends this
+    /// member's own request. Returns whether it did anything.
     pub(super) fn continue_remedies(&mut self) -> bool {
         let now = self.now;
         let leads = self.leads();
@@ -181,6 +189,7 @@ impl Replica {
         true
     }
 
+    /// The help that this member must request from its leader, if any.
     fn need(&mut self) -> Option<Need> {
         match self.raft.integrity() {
             Integrity::Missing | Integrity::New => Some(Need::Snapshot),
@@ -201,7 +210,8 @@ impl Replica {
                 self.help(from, need, applied, offer);
             }
             RemedyMessage::CheckPassed(index) => {
-                // An earlier state may lack the command after which the check fails everywhere.
+                // The leader's check counts only if its state is at least as recent. An earlier one
+                // may lack a command after which the check fails on every member.
                 let failed = self.remedies().failed_check.take_if(|(_, at)| *at <= index);
                 if let Some((error, _)) = failed {
                     self.stop_for(StopReason::StateMachine(Arc::new(error)));
@@ -224,12 +234,14 @@ impl Replica {
             RemedyMessage::Heal(order, copy) if self.leads() => {
                 self.help_to_heal(from, order, copy);
             }
-            // The member asks the next leader, or that compares by its own schedule.
+            // This node does not lead. The member will ask the next leader, or that leader compares
+            // the states on its own schedule.
             RemedyMessage::Needs(..) | RemedyMessage::Uncompared | RemedyMessage::Heal(..) => {}
         }
     }
 
-    /// Serves the request of a member that needs a state from `applied` on, with backoff.
+    /// On a leader: serves a member's request, with backoff. A snapshot for the member must reach
+    /// the index `applied`.
     fn help(&mut self, member: NodeId, need: Need, applied: LogIndex, offer: Option<Offer>) {
         if offer.is_some() {
             self.measure_database();
@@ -279,7 +291,8 @@ impl Replica {
         let delivery = Delivery {
             to: self.peers.with(member, Clone::clone),
             term: self.raft.leadership().term,
-            // A snapshot that is too old is no fault of this node. The member declines it, and asks again.
+            // Require no index here, because a snapshot that is too old is not a fault of this
+            // node. The member declines it, and asks again.
             reaches: LogIndex::ZERO,
         };
         self.deliver_through(base, delivery);

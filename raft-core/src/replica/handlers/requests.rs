@@ -23,7 +23,8 @@ use crate::replica::requests::reply_queue::ReplySender;
 use crate::report::{ChangeRefusal, RoleName, TransferError, TransferTarget};
 
 impl Replica {
-    /// Adds a proposal to those that wait for [`Self::flush`], however long the backlog is and whatever the state.
+    /// Adds a proposal to those that wait for [`Self::flush`]. Bypasses admission control, and the
+    /// check that this replica's state may be served.
     #[inline(always)] // A call would copy every proposal.
     pub(super) fn queue_proposal(
         &mut self,
@@ -101,8 +102,9 @@ impl Replica {
         }
     }
 
-    /// Answers at the end of the first turn by which the core has made more than this number of steps, or when
-    /// `within` has passed. So the status shows all earlier proposals, in the log or held, on which a barrier relies.
+    /// Answers with the status at the end of the first turn by which the core has handled more than
+    /// `steps` events, or when `within` has passed. Answering at the end of a turn makes the status
+    /// show all earlier proposals, in the log or held outside it. `Node::barrier` relies on that.
     pub(crate) fn status_after(
         &mut self,
         steps: u64,

@@ -1,5 +1,6 @@
-//! A replica's part in a restore: the leader runs it, and each member checks that the backup loads.
-//! `node/restore/mod.rs` has the steps.
+//! A replica's part in restoring a backup through the log: the leader runs the restore, and each
+//! member checks that the backup loads, which is called its *trial*. `node/restore/mod.rs` has the
+//! steps.
 
 use std::sync::Arc;
 
@@ -74,7 +75,7 @@ impl Replica {
             && backup.last.id.index <= status.last.index
     }
 
-    /// Makes the next step of a restore that this replica leads. Returns whether there was one.
+    /// Advances the restore that this replica leads. Returns whether it did anything.
     #[cold]
     pub(crate) fn advance_restore(&mut self) -> bool {
         if self.advance_abort() {
@@ -114,7 +115,7 @@ impl Replica {
         true
     }
 
-    /// Returns whether it has proposed an abort.
+    /// Proposes the entry that aborts a failed restore, if that is due. Returns whether it did.
     fn advance_abort(&mut self) -> bool {
         let Some(restoring) = &mut self.restoring else {
             return false;
@@ -123,7 +124,7 @@ impl Replica {
             return false;
         };
 
-        // A rejection comes in the step of the proposal.
+        // The core rejects a proposal at once, so no answer yet means that the abort is in the log.
         let is_accepted = |mut answer: Answer| !matches!(answer.try_recv(), Ok(Err(_)));
         if abort.answer.take().is_some_and(is_accepted)
             || !self.raft.leadership().leads_in(abort.begin.term)
@@ -156,7 +157,8 @@ impl Replica {
         self.push_event(Event::Proposed(conditions, batch));
     }
 
-    /// The state machine has done its jobs during a restore.
+    /// Handles the applier's report during a restore: updates the reserved disk space, and starts a
+    /// trial that is ready.
     #[cold]
     pub(super) fn on_restore_progress(&mut self, progress: &mut Progress) {
         let restoring = self.restoring.get_or_insert_default();
@@ -175,7 +177,8 @@ impl Replica {
 
     /// Reserves the disk space that an unfinished restore still needs. A leader checks its own
     /// space in its trial instead: if its disk counted as full, it would step down, and the caller
-    /// would not learn why. While the end is applied, the space is really in use.
+    /// would not learn why. Nothing is reserved while the restore's last entry is applied, because
+    /// the space is then really in use.
     pub(super) fn claim_space(&mut self, bytes: u64) {
         let Some(restoring) = &mut self.restoring else {
             return;
@@ -263,7 +266,8 @@ impl Replica {
         {
             Some(own) if own.begin == begin => own.readiness.clone(),
             Some(own) if own.begin > begin => return, // The question is late.
-            // The leader would wait for this member, and may have no snapshot for it before the restore ends.
+            // A replica without a first state stays silent. If it answered, the leader would wait
+            // for it, but may have no snapshot for it before the restore ends.
             _ if self.is_new() => return,
             _ if self.applied < question.through => Readiness::Staging,
             _ => {

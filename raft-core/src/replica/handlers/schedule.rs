@@ -39,14 +39,16 @@ impl Replica {
         self.schedule.stage = Stage::Off;
     }
 
-    /// Whether the host must queue this replica for [`Self::take_comparison_turn`].
+    /// Whether the host must queue this replica for [`Self::take_comparison_turn`]. A comparison
+    /// reads the whole state, so the groups of a host take turns.
     #[inline]
     pub(crate) fn joins_comparison_queue(&mut self) -> bool {
         self.schedule.stage == Stage::NeedsTurn
             && !std::mem::replace(&mut self.schedule.is_queued, true)
     }
 
-    /// Returns whether a comparison begins. If so, [`Self::take_comparison_cost`] tells when the host can go on.
+    /// Called when it is this group's turn to compare. Returns whether a comparison begins. If so,
+    /// [`Self::take_comparison_cost`] tells when the host can go on.
     pub(crate) fn take_comparison_turn(&mut self) -> bool {
         self.schedule.is_queued = false;
         if self.schedule.stage != Stage::NeedsTurn {
@@ -54,7 +56,7 @@ impl Replica {
         }
 
         if self.raft.membership_in_force().1.members().len() == 1 {
-            // A sole member differs from nobody.
+            // A sole member has nobody to compare with.
             self.schedule.begin(self.now);
             self.schedule.stage = Stage::Compared;
             return false;
@@ -69,7 +71,8 @@ impl Replica {
 
         self.schedule.begin(self.now);
         self.schedule.is_timed = true;
-        // Without digests, the entries of a verification would be useless.
+        // Without digests, the entries of a verification would be useless. So first ask the state
+        // machine whether it has one, unless that is known.
         if self.schedule.has_digest || self.raft.last_findings().is_some_and(Findings::is_complete)
         {
             self.verifying().follows_up = true;

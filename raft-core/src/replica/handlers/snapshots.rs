@@ -55,13 +55,14 @@ impl Replica {
         }
     }
 
-    /// Tells the free space of the disk, if that is watched.
+    /// Tells the core the disk's free space. `None` if it is not monitored.
     #[inline]
     pub(crate) fn note_free_bytes(&mut self, free: Option<u64>) {
         self.raft.snapshot_cost().room.free_bytes = free;
     }
 
-    /// Whether the log is purged through the newest snapshot, which makes the older ones useless.
+    /// Whether disk space is short. The log is then purged through the newest snapshot, which makes
+    /// the older ones useless.
     fn lacks_room(&mut self) -> bool {
         self.shortage.of_disk || self.raft.snapshot_cost().room.is_being_made
     }
@@ -166,7 +167,8 @@ impl Replica {
         }
     }
 
-    /// As [`Self::deliver`], for a state that is in no snapshot.
+    /// As [`Self::deliver`], for a state that is streamed without being stored, because the disk
+    /// has no room for a snapshot.
     pub(super) fn deliver_unstored(&mut self, state: UnstoredState) {
         match self.snapshot_rejection() {
             Some(rejection) => self.fail_delivery(&state.delivery, &rejection),
@@ -189,7 +191,8 @@ impl Replica {
         self.digest_for_healing();
     }
 
-    /// A view of the state was frozen, or there is no state yet.
+    /// Handles the view that the applier has frozen for a snapshot. `None` if it had no state to
+    /// freeze.
     pub(super) fn on_frozen(&mut self, frozen: Option<Box<Frozen>>) {
         if let Some(restoring) = &mut self.restoring
             && frozen
@@ -199,7 +202,8 @@ impl Replica {
             restoring.note_placeholder();
         }
 
-        // Neither copies anything, whatever the size of the state.
+        // A checkpoint or a placeholder (only a position) copies no data, whatever the size of the
+        // state.
         let body = frozen.as_ref().map(|frozen| frozen.1.body());
         let cost = self.raft.snapshot_cost();
         cost.room.copies_nothing |=
@@ -250,14 +254,14 @@ impl Replica {
         }
     }
 
-    /// A backup has become the state, and a snapshot.
+    /// Called when a restored backup has replaced the state, and is stored as a snapshot.
     pub(super) fn on_replaced(&mut self, replaced: Replaced) {
         let Replaced {
             meta, ends_delay, ..
         } = replaced;
         self.raft.note_restore(meta.id().index);
         self.raft.snapshot_cost().forget();
-        // The earlier snapshot and its log can undo the restore.
+        // Keep the earlier snapshot and its log, because they can undo the restore.
         self.raft.snapshot_cost().room.is_being_made = false;
         self.note_new_state();
         self.schedule.note_change(meta.id().index, self.now);

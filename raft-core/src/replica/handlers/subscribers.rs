@@ -20,27 +20,31 @@ impl Replica {
 
     /// Keeps a read until its first entry is applied.
     pub(crate) fn read_log(&mut self, read: LogRead) {
-        // A pass for each read would take quadratic time when all subscribers ask at once.
+        // Drop abandoned reads only when the vector is full. A scan for each read would take
+        // quadratic time when all subscribers ask at once.
         if self.log_reads.len() == self.log_reads.capacity() {
             self.log_reads.retain(|read| !read.reply.is_closed());
         }
         self.log_reads.push(read);
     }
 
-    /// The whole log is about to be replaced by the backup at `landing`. It has no command after the index `after`.
+    /// A restore makes the log skip ahead to `landing`, so the whole log is about to be replaced by
+    /// the backup. The log has no command after the index `after`.
     pub(super) fn on_jump(&mut self, after: LogIndex, landing: LogId) {
         self.installed = self.installed.max(landing.index);
         self.retention.note_jump(after, landing);
     }
 
-    /// The entries in the feed may no longer be those of the state machine.
+    /// Empties the subscriptions' in-memory cache, because its entries may no longer match the
+    /// state machine.
     pub(crate) fn withdraw_feed(&self) {
         if let Some(feed) = self.published.feed.get() {
             feed.withdraw();
         }
     }
 
-    /// Returns whether there was anything to do.
+    /// Does a deferred removal that may go ahead, or else publishes new entries and answers waiting
+    /// reads. Returns whether there was anything to do.
     pub(crate) fn serve_subscribers(&mut self) -> bool {
         if let Some(removal) = self.retention.release() {
             self.remove(removal);
@@ -67,7 +71,8 @@ impl Replica {
         {
             has_served = true;
             if read.from <= self.installed {
-                // The log may still have uncommitted entries there. Fails if the subscriber has gone.
+                // A snapshot has replaced this range, and the log may still have uncommitted
+                // entries there. Sending fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
             } else if let Some(entries) = feed.entries_from(read.from) {
                 let _ = read.reply.send(Ok(entries));
@@ -81,7 +86,8 @@ impl Replica {
 
     pub(super) fn remove(&mut self, removal: Removal) {
         self.output(match removal {
-            // Reports of the log are cumulative, so this one repeats that of the core's last write.
+            // The writer reports that all writes through a sequence number are durable, so reuse
+            // the number of the core's last write.
             Removal::Entries(through) => Output::Write(Box::new(Write {
                 sequence: self.last_write,
                 purge_through: Some(through),

@@ -1,5 +1,6 @@
-//! Runs verifications: starts them, and passes their steps to the core and the workers.
-//! `replica/verification/mod.rs` has the protocol.
+//! Runs verifications, in which the members compare digests of their states. Starts each one (a
+//! *round*), and passes its work to the core and the workers. `replica/verification/mod.rs` has the
+//! protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,8 +47,9 @@ impl Replica {
         earliest([self.schedule.deadline(), by_interval])
     }
 
-    /// Begins or ends the rounds by `verify_interval`. Their phase is random, so that the groups of a host take turns, and so that changes
-    /// of the leader do not always postpone it.
+    /// Starts or stops the periodic rounds of `verify_interval`. The first one comes after a random
+    /// part of the interval, so that the groups of a host do not all verify at once, and so that
+    /// leader changes do not always postpone it.
     pub(super) fn schedule_verification(&mut self, interval: Option<Duration>) {
         let leadership = self.raft.leadership();
         if let Some(interval) = interval.filter(|_| leadership.role == RoleName::Leader) {
@@ -59,7 +61,8 @@ impl Replica {
         }
     }
 
-    /// Takes the next step that is due. Returns whether there was one.
+    /// Does the next thing that is due for a verification, a healing or a repair. Returns whether
+    /// it did anything.
     #[inline(never)]
     pub(crate) fn continue_verification(&mut self) -> bool {
         self.begin_round();
@@ -82,12 +85,12 @@ impl Replica {
             self.stop_for(StopReason::StateMachine(Arc::new(corruption)));
         } else if std::mem::take(&mut verifying.must_repeat) {
             if let Some(findings) = self.raft.findings() {
-                // If the entry is rejected, the next snapshot repeats it.
+                // If the entry is rejected, it is proposed again after the next snapshot.
                 let (reply, _outcome) = oneshot::channel();
                 self.propose_verification(&VerificationEntry::Findings(findings), reply);
             }
         } else if !self.continue_healing() && !self.continue_remedies() {
-            // Most groups of a host have no further use for these records.
+            // Free the memory, because most groups of a host do not need it again.
             if !self.has_remedies() {
                 self.verifying.take_if(|verifying| verifying.is_unused());
             }
@@ -284,7 +287,8 @@ impl Replica {
             if findings.is_complete() && findings.at == self.remedies().digested_at {
                 self.schedule.note_compared(findings.at);
             } else if !findings.is_complete() && !findings.suspects.is_empty() {
-                // The suspects count as compared, and ask no more. In an idle group only the schedule is left to heal them.
+                // The suspects count as compared, and request no further round. In an idle group
+                // only the schedule can still trigger their healing.
                 self.schedule.note_change(findings.at, self.now);
             }
             self.on_findings(*findings);
@@ -303,7 +307,8 @@ impl Replica {
         if !self.raft.has_diverged() {
             return;
         }
-        // Only now is it certain that the group can repair this member. A check that fails everywhere stops nobody.
+        // Stop for corruption only now that a majority is known to have a good state, so the group
+        // can repair this member. A check that fails on every member stops none of them.
         if corruption.is_some() {
             self.verifying().corruption = corruption;
         }
@@ -327,7 +332,8 @@ impl Replica {
         }
     }
 
-    /// The members whose state is in doubt: those that have diverged, or the others.
+    /// The members whose state is suspect: those that have diverged if `has_diverged`, and
+    /// otherwise the disputed ones.
     pub(super) fn suspects(&self, has_diverged: bool) -> Vec<NodeId> {
         let suspects = self
             .raft
