@@ -28,8 +28,9 @@ pub(crate) struct Clock {
 /// The time for which the computer is known to have been suspended. Clones share it.
 #[derive(Clone, Debug)]
 struct SuspendedTime {
+    /// The time that the computer had spent suspended before the clock started.
     before: Duration,
-    /// In nanoseconds since the start.
+    /// The time suspended since the clock started, in nanoseconds.
     since: Arc<AtomicU64>,
 }
 
@@ -65,7 +66,8 @@ impl Clock {
     }
 
     /// As [`Clock::now`], but cheaper: it ignores a suspend since the last call of `now`. That is
-    /// enough for the rest of a turn, whose requests were all made before the turn began.
+    /// enough for the rest of an event loop iteration, whose requests were all made before it
+    /// began.
     pub(crate) fn now_in_turn(&self) -> Timestamp {
         self.awake() + self.asleep.known()
     }
@@ -102,9 +104,9 @@ impl SuspendedTime {
         Self { before, since }
     }
 
-    /// The sleep since the start of the node, from the sleep measured since the start of the machine. A
-    /// thread that is interrupted between reading the two clocks measures too little, but time never goes
-    /// back.
+    /// Returns the time suspended since the node started, given the time `measured` since the
+    /// computer booted. A thread that is interrupted between reading the two clocks measures too
+    /// little, so the result is kept from decreasing.
     fn observe(&self, measured: Duration) -> Duration {
         let since = measured.saturating_sub(self.before);
         if since >= self.known() + SLEEP_MIN {

@@ -106,53 +106,66 @@ use crate::time::{Timestamp, earliest};
 /// One member's core, with its waiting callers and its unfinished work.
 pub struct Replica {
     identity: Identity,
-    /// The seed of the core.
+    /// The seed of the core's random numbers.
     seed: u64,
     raft: Raft,
     now: Timestamp,
-    /// On a host, the replicas share one set of queues, and borrow it for each input.
+    /// The pending events and outputs. On a host, the replicas share one set of queues, and each
+    /// borrows it while it handles an input.
     queues: Option<Box<Queues>>,
     proposals: Proposals,
+    /// How fast the state machine applies commands, for admission control.
     pace: MachinePace,
+    /// Logs the progress of a long log replay.
     replay: ReplayProgress,
     /// The proposals that admission control keeps out of the log. `None` until there is one.
     held: Option<Box<HeldProposals>>,
+    /// The reads of the current turn, which the core gets in batches.
     reads: Option<Box<Reads>>,
     pending: PendingRequests,
+    /// `None` unless a backup is being restored.
     restoring: Option<Box<Restoring>>,
     /// The commit index of the first leader that this replica has known since its start. Entries up
-    /// to there are replayed history, so a restore among them is not reported.
+    /// to there are replayed history, so a backup restore among them is not reported as an event.
     history_end: Option<LogIndex>,
-    /// The last end of a restore that the machine was given, or zero.
+    /// The index of the last entry that ends a backup restore and was given to the state machine,
+    /// or zero.
     restore_end: LogIndex,
-    /// The number of times that entries were to be removed from the log.
+    /// The number of writes that have truncated or purged the log. It shows whether a log read may
+    /// have raced with one.
     removals: u64,
     snapshotting: Snapshotting,
-    /// `None` until there is a verification, a finding, a doubt about a state or a wait for an upgrade.
+    /// The state of verifications and repairs. `None` until there is a verification, a finding, a
+    /// corrupt or missing state, or a wait for an upgrade.
     verifying: Option<Box<Verifying>>,
+    /// When the members' states are next compared automatically.
     schedule: Schedule,
-    /// Whether the replica can store a copy of its state. Without one it is never healed.
+    /// Whether the replica can save a copy of its state machine's data. If not, a diverged state is
+    /// never replaced (*healed*).
     pub(crate) has_place_for_copies: bool,
     /// If the state machine has survived the loss of the log: the term of its last applied entry.
     /// Otherwise zero.
     pub(crate) kept_term: Term,
-    /// `None` unless the process knows its build.
+    /// `None` unless the process knows which build of the program it runs (see `builds`).
     pub(crate) builds: Option<Box<BuildTracker>>,
-    /// The number of snapshots that the machine still has to restore.
+    /// The number of snapshots that the state machine was given and has not restored yet.
     restores: usize,
     applied: LogIndex,
     pub(crate) published: Arc<Published>,
-    /// The view that readers have. `None` before the first.
+    /// The view that was last published for the handles' reads. `None` before the first.
     view: Option<ReadView>,
-    /// Whether handles read the time of the last leader contact from the hosts' link.
+    /// Whether handles take the time of the last leader contact from the link between the two
+    /// hosts, whose heartbeats replace the group's.
     shows_delegation: bool,
-    /// Whether readers count this replica as slow.
+    /// Whether the handles were last told that requests should avoid this replica, because it is
+    /// slow.
     shows_slow: bool,
     group_clock: published::GroupClock,
-    /// The last write of the core.
+    /// The sequence number of the core's last write.
     last_write: Sequence,
     /// The last index of the last snapshot that has replaced the log since the start, or zero.
     installed: LogIndex,
+    /// Defers the removal of entries and snapshots that subscriptions still need.
     retention: Retention,
     shortage: Shortage,
     /// The reads of subscriptions that wait for an entry to be applied.
@@ -161,11 +174,15 @@ pub struct Replica {
     /// The caller that waits until the initial membership is durable.
     bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
     peers: Peers,
+    /// On a leader: which members have stopped answering heartbeats.
     silence: Silence,
-    /// The nodes of different groups that were reported, each with its bootstrap id.
+    /// The peers that were already reported for belonging to a separately bootstrapped group, each
+    /// with that group's bootstrap id.
     foreign: Vec<(NodeId, FoundingId)>,
-    /// `None` for a replica that no host drives.
+    /// The callbacks into the service (see `program`). `None` for a replica that no host drives.
     hooks: Option<HookSlot>,
+    /// Whether the command versions that the service remembers for other nodes apply to this group.
+    /// They do not apply to an internal group.
     uses_last_versions: bool,
     stated_addresses: StatedAddresses,
     /// The address at which others reach this node, if its settings say so.
@@ -177,11 +194,13 @@ pub struct Replica {
     leaving: bool,
     /// The reason why the node must stop, if it must. The first reason counts.
     stop: Option<Box<StopReason>>,
-    /// Whether the inbox needs the current history (`lineage`).
+    /// Whether the inbox needs a new summary of this replica's history, against which it checks
+    /// incoming snapshots (see `handlers/lineage.rs`).
     has_new_lineage: bool,
-    /// Whether the host is to set this replica aside (`lineage`).
+    /// Whether a leader's snapshot has shown that the group has continued without this replica. The
+    /// host then sets the replica aside.
     is_left_out: bool,
-    /// Whether it shares its host with other groups.
+    /// Whether the replica shares its host with other groups.
     is_hosted: bool,
 }
 
@@ -190,7 +209,7 @@ pub struct Replica {
 struct Shortage {
     /// The free space is below `disk_reserve`.
     of_disk: bool,
-    /// It has no room for the rest of this replica's restore.
+    /// The disk has no room for the rest of the backup that this replica is restoring.
     for_restore: bool,
 }
 
@@ -364,7 +383,8 @@ impl Replica {
         None
     }
 
-    /// Gives the core an event. [Execute](Self::execute) its effects before anything else.
+    /// Gives the core an event, which is one *step*. [Execute](Self::execute) its effects before
+    /// anything else.
     pub fn step(&mut self, event: Event, effects: &mut Effects) {
         let claims_to_lead = match &event {
             Event::Received(message) => {
@@ -431,7 +451,8 @@ impl Replica {
         self.stop.as_deref()
     }
 
-    /// Publishes the stop, and asks to record a fault. Perform that write before the callers learn of the stop.
+    /// Tells the handles that the node has stopped. After a fault, also outputs a write that
+    /// records the fault: perform that write before the callers learn of the stop.
     pub(crate) fn resign(&mut self, reason: &StopReason) {
         match reason {
             StopReason::Shutdown | StopReason::Deleted => log!(self, info, "node is shutting down"),
@@ -462,7 +483,7 @@ impl Replica {
             restoring.fail(reason);
         }
         self.snapshotting.fail_all(reason);
-        // Its callers get the reason from their handles.
+        // The callers that wait for a verification get the stop reason from their handles.
         self.verifying = None;
         if let Some(tracker) = self.builds.take() {
             tracker.close();
@@ -536,7 +557,7 @@ impl Replica {
 }
 
 impl Drop for Replica {
-    /// A panic and the end of the runtime skip [`Replica::resign`].
+    /// Publishes the stop, because a panic or a shutdown of the runtime skips [`Replica::resign`].
     fn drop(&mut self) {
         self.publish_stop();
         self.leadership.close();

@@ -39,13 +39,13 @@ pub enum Output {
     WriteSnapshot(Box<Frozen>),
     /// Compute the digest of a frozen state.
     Digest(Box<DigestJob>),
-    /// Store a copy of a state that is about to be healed.
+    /// Save a copy of a diverged state that is about to be replaced.
     KeepCopy(Box<CopyOrder>),
-    /// Run the trial of a staged backup.
+    /// Check that a completely received backup loads, without changing the state.
     TryBackup(Box<Trial>),
     /// Send the newest snapshot to a member.
     SendSnapshot(Delivery),
-    /// Send a state for which the disk has no room to a member.
+    /// Stream a state to a member without storing it, because the disk has no room for a snapshot.
     SendState(Box<UnstoredState>),
     /// Remove old snapshots.
     RetainSnapshots {
@@ -53,7 +53,8 @@ pub enum Output {
         count: usize,
         /// All snapshots after this index stay.
         through: LogIndex,
-        /// The snapshot that ends here takes the place of the oldest of those that stay, if it is older.
+        /// The snapshot that ends here is kept instead of the oldest of those `count`, if it is
+        /// older.
         spared: Option<LogIndex>,
     },
     /// Reserve this many bytes of disk space for a restore.

@@ -34,11 +34,12 @@ pub(super) struct StatedAddresses {
 #[derive(Clone, Debug, Default)]
 struct Stated {
     address: String,
-    /// Whether the address was reported by a different member, and not by the member itself.
+    /// Whether the address is second-hand: reported by a different member, and not by the member
+    /// itself.
     is_hearsay: bool,
     /// The address that the member itself has stated last. Unlike `address`, no membership replaces it.
     first_hand: Option<String>,
-    /// The address that this node, as a leader, has requested last.
+    /// The address that this node has last requested for the member.
     asked: Option<String>,
     /// The time at which the membership took that address.
     changed: Option<Timestamp>,
@@ -47,7 +48,7 @@ struct Stated {
 /// The pause between two changes of the same member's address. Otherwise two nodes that claim to be the
 /// same member could fill the log.
 const CHANGES_APART: Duration = Duration::from_secs(10);
-/// More than any group has members.
+/// The limit on the number of stored addresses. No group has that many members.
 const NODES_MAX: usize = 1_024;
 
 impl StatedAddresses {
@@ -75,7 +76,9 @@ impl StatedAddresses {
         let in_force = address_of(&self.membership, node);
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
-            // A node that catches up takes old memberships for newer than what the member has told it.
+            // The report is not second-hand if the member has stated the same address here before.
+            // That address may have been overwritten since, because a node that catches up mistakes
+            // old memberships for newer information.
             let is_confirmed =
                 stated.is_some_and(|stated| stated.first_hand.as_ref() == Some(&address));
             self.note(node, address, !is_confirmed);
@@ -93,7 +96,8 @@ impl StatedAddresses {
         stated.is_some_and(|stated| stated.first_hand.as_deref() == Some(address))
     }
 
-    /// Whether a membership that has `node` at a different address is in force, or the node has stated one before.
+    /// Whether `address` is worth recording: the membership has `node` at a different address, or
+    /// the node has stated one before.
     pub(super) fn is_news(&self, node: NodeId, address: &str) -> bool {
         self.stated.contains_key(&node)
             || address_of(&self.membership, node).is_some_and(|known| known != address)
@@ -127,8 +131,9 @@ impl StatedAddresses {
         self.compare();
     }
 
-    /// The membership of the entry at this index is in force. Its address of a member is newer than the one
-    /// that the member has stated before, unless this node has requested it, or an entry was taken back.
+    /// Records that the membership of the entry at this index is in force. If it changes a member's
+    /// address, that address replaces the stated one, unless this node has requested the change, or
+    /// the membership has returned to an earlier entry.
     pub(super) fn learn(&mut self, now: Timestamp, at: LogIndex, membership: &Arc<Membership>) {
         let is_newer = at > self.at;
         self.at = at;

@@ -845,7 +845,8 @@ impl ReadError {
     }
 }
 
-/// Unlike a command, a backup needs room on every member.
+/// The text of a rejection during a restore. `DiskFull` gets its own, because a backup, unlike a
+/// command, needs room on every member.
 fn for_restore(error: &ProposeError) -> String {
     match error {
         ProposeError::DiskFull { node } => format!(

@@ -186,7 +186,7 @@ pub struct EventStream<E = NodeEvent> {
 pub(crate) struct Signals<E> {
     /// Made for the first listener, because it takes far more memory than an idle replica.
     events: OnceLock<broadcast::Sender<E>>,
-    /// `None` until it has stopped.
+    /// `None` until the node or host has stopped.
     stopped: Watched<Option<StopReason>>,
 }
 

@@ -135,7 +135,7 @@ impl LatencyMeter {
         });
     }
 
-    /// The appended entries may be replaced.
+    /// Drops the measurements in progress, because the appended entries may be replaced.
     pub(crate) fn leadership_lost(&mut self) {
         self.uncommitted = ShortQueue::default();
         self.heartbeats = NodeMap::default();

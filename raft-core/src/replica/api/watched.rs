@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Has one writer.
+/// A value with change notifications. It must have only one writer.
 #[derive(Debug)]
 pub(crate) struct Watched<T>(Mutex<WatchedValue<T>>);
 
@@ -43,7 +43,7 @@ impl<T: Clone> Watched<T> {
         former
     }
 
-    /// A receiver that has seen only the first value.
+    /// A new receiver. It reports a change at once if the value was ever replaced.
     pub(crate) fn subscribe(&self) -> watch::Receiver<T> {
         let mut state = self.0.lock();
         let known = state.channel.take();

@@ -1,5 +1,8 @@
 //! Records which log entries an earlier build has applied, and which groups need a snapshot before
 //! the process stops. The replicas of a process update the ledger, and their service stores it.
+//!
+//! An entry is *foreign* to a replica if it was in the log when the current build first started
+//! (see `replica/builds/mod.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,4 @@
-//! Keeps a new build of the program from silently changing the results of old commands (rules 248
-//! to 253).
+//! Keeps a new build of the program from silently changing the results of old commands.
 //!
 //! A new build may apply a command differently, so a replica that replays its log after an upgrade
 //! could diverge from the others. A log entry is *foreign* to a replica if it was in the log when

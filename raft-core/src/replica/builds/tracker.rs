@@ -1,4 +1,5 @@
-//! One replica's records of its build: its foreign entries, and the commands that a new build would replay.
+//! One replica's part of the build ledger. Tracks its *foreign* entries, which were in the log when
+//! the current build first started, and the commands that a new build would replay.
 
 use std::sync::Arc;
 
@@ -16,8 +17,8 @@ pub struct BuildTracker {
     is_on_disk: bool,
     /// The last applied command, if only memory has its effect.
     unsaved_command: Option<LogIndex>,
-    /// Set if the replica lacks its state, and could rebuild it from foreign commands. Stopping
-    /// with this reason triggers that rebuild.
+    /// Set if the replica lacks its state, and could rebuild it only by replaying foreign commands.
+    /// Stopping with this reason triggers that rebuild.
     pub(crate) local_rebuild: Option<Box<StopReason>>,
 }
 

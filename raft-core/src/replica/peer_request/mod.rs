@@ -22,9 +22,9 @@ use crate::id::LogId;
 /// Add variants only at the end. A variant may gain fields at its end, which are read as zeros if the sender lacks them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
-    /// Has its own framing, which cannot gain fields.
+    /// Encoded after `DIGEST_PREFIX`, in a form that cannot gain fields.
     Digest(DigestMessage),
-    /// Has its own framing.
+    /// Encoded after `RESTORE_PREFIX`.
     Restore(Notice),
     Remedy(RemedyMessage),
     /// One service tells a different one about its [program](super::program).

@@ -1,5 +1,6 @@
-//! The leader's questions during a restore, and their answers: whether a member supports jumps, and
-//! whether the staged backup loads.
+//! The leader's questions during a backup restore, and their answers: whether a member supports
+//! *jumps*, which make the log skip ahead (see `replica/restore/gap.rs`), and whether the backup
+//! loads on that member.
 //!
 //! The leader repeats its question, so any message may be lost.
 
@@ -44,9 +45,12 @@ pub(crate) struct Question {
 /// How far a member is with a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Readiness {
-    /// It has not applied all chunks yet.
+    /// The member has not applied all chunks yet.
     Staging,
+    /// The member is checking that the backup loads.
     Trying,
+    /// The backup has passed that check.
     Ready,
+    /// The member cannot switch to the backup.
     Objects(Objection),
 }

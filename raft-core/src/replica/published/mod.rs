@@ -35,7 +35,7 @@ pub struct ReadView {
     pub complete_as_of: Option<Timestamp>,
 }
 
-/// Only the replica writes this, except for the feed.
+/// The state that a replica shares with its handles. Only the replica writes it, except for `feed`.
 pub(crate) struct Published {
     view: CacheLines,
     /// A [`Sample`]: the group's time, and the local time in nanoseconds plus one. Zeros if there is none.
@@ -46,7 +46,7 @@ pub(crate) struct Published {
     pub(crate) restored: Watched<()>,
     /// The recovery epoch that this node has joined since its start.
     pub(crate) later_epoch: Watched<Option<RecoveryEpoch>>,
-    /// The first subscription creates it.
+    /// The cache of applied entries for subscriptions. The first subscription creates it.
     pub(crate) feed: OnceLock<Arc<Feed>>,
 }
 
@@ -64,7 +64,8 @@ struct CacheLines {
     is_slow: AtomicBool,
 }
 
-/// A write takes nanoseconds, so a reader that meets one tries again before it asks the event loop.
+/// The number of times that a reader tries the sequence lock before it asks the event loop. A write
+/// takes only nanoseconds.
 const ATTEMPTS: usize = 64;
 
 impl ReadView {

@@ -1,6 +1,11 @@
 //! The leader's side of one restore, from the caller's request to the entry that switches the
 //! state. It is a state machine, which never blocks: each call of `advance` returns the replica's
 //! next task.
+//!
+//! The entries of a restore are its *parts*: a *begin*, the backup's *chunks*, and an *end* (see
+//! `node/restore/mod.rs`). A *placeholder* is a snapshot that records only the position of a
+//! durable state machine. It lets the log be purged during a restore, but cannot be sent to a
+//! member.
 
 use std::collections::VecDeque;
 
@@ -31,43 +36,50 @@ pub(crate) struct Attempt {
     phase: Phase,
     /// The entry that began the restore, while that needs an end or an abort.
     pub(crate) begin: Option<LogId>,
-    /// The parts that are not applied yet, except for the end.
+    /// The pending results of the parts that are not applied yet, except for the end.
     unapplied: VecDeque<Answer>,
     pub(crate) placeholders: Placeholders,
-    /// Whether the restore ends with a jump.
+    /// Whether the end makes the log skip beyond the backup's last index (see `gap.rs`).
     jumps: bool,
-    /// The number of bytes in the log.
+    /// The number of backup bytes that were proposed.
     sent: u64,
     /// The value of `sent` at the last attempt to let the log be purged.
     purge_step_at: u64,
+    /// The number of backup bytes between two such attempts. `None` if the chunks stay in the log.
     purge_step_bytes: Option<u64>,
-    /// The last index of the voter that has the least, and since when that is so.
+    /// The last index of the voter that is furthest behind, and the time at which that index last
+    /// grew.
     slowest: Option<(LogIndex, Timestamp)>,
 }
 
 /// What the restore is waiting for, in the usual order.
 enum Phase {
+    /// The reading thread opens the backup.
     Opening(oneshot::Receiver<Result<OpenedBackup, RestoreError>>),
     /// The log has not reached the backup's index.
     Crossing(Gap),
-    /// The begin waits for room, and maybe for the voters to have the log through this index.
+    /// The begin waits for room among the unapplied entries, and maybe for the voters to have the
+    /// log through this index.
     Beginning(LogIndex),
     /// Earlier parts have to be applied before more is read.
     Applying,
-    /// An empty chunk waits for the voters to have the log through this index.
+    /// An empty chunk, which lets the members purge their logs, waits for the voters to have the
+    /// log through this index.
     Purging(LogIndex),
     Reading(oneshot::Receiver<Result<Bytes, RestoreError>>),
-    /// A chunk waits for room.
+    /// A chunk waits for room among the unapplied entries.
     Sending(Bytes),
     /// The last chunks are not applied yet.
     Draining,
+    /// The members check that the backup loads.
     Trying(Box<Poll>),
     /// The end was proposed. The backup becomes the state at this entry: the end itself, or the
-    /// landing of its jump.
+    /// position to which the log skips.
     Ending(LogId, Answer),
 }
 
-/// The replica's next task. It is done, and the core has stepped, before the attempt advances again.
+/// The replica's next task. The replica does it, and the core handles the resulting events, before
+/// the attempt advances again.
 pub(crate) enum Step {
     Wait,
     /// The phase has changed.
@@ -90,16 +102,18 @@ pub(crate) struct Busy {
 /// Whether the members' state machines purge their logs behind placeholders.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placeholders {
-    /// The leader's machine has not told yet whether it is on disk, which placeholders need.
+    /// The leader's state machine has not reported yet whether it is on disk. Only such a machine
+    /// can use placeholders.
     Unasked,
     Unused,
-    /// The leader's machine has returned none so far.
+    /// The leader's state machine is on disk, but has returned no placeholder so far.
     Unknown,
-    /// A snapshot is taken to find that out.
+    /// A snapshot was requested, to find out whether the machine returns a placeholder.
     Probed,
     Used,
 }
 
+/// Whether the voters have the log through some index.
 enum Voters {
     HaveAll,
     CatchUp,
@@ -195,7 +209,8 @@ impl Attempt {
             return Ok(Step::Done(Restored { id }));
         }
 
-        // So a restore never replaces a command that was proposed after its call has ended.
+        // Cancel at once, so that a restore never replaces a command that was proposed after its
+        // caller left.
         if self.order.reply.is_closed() {
             return Err(RestoreError::Cancelled);
         }
@@ -207,7 +222,8 @@ impl Attempt {
         }
 
         self.collect_answers(raft, now)?;
-        // A transfer may fail, and then ends nothing. Before the begin, the core rejects the restore.
+        // Wait during a leadership transfer, because it may fail, and the restore can then
+        // continue. If the begin is not proposed yet, the core rejects it instead.
         if busy.with_abort
             || raft.has_open_jump()
             || (self.begin.is_some() && raft.is_transferring())

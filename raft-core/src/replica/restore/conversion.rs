@@ -34,7 +34,7 @@ pub(crate) fn convert(
         backup.extend_from_slice(&piece);
     }
 
-    // The check reports a backup at which the machine panics.
+    // Ignore a panic here. The later check of the backup reports it.
     if let Ok(Some(converted)) = catch_unwind(AssertUnwindSafe(|| convert(&backup))) {
         meta.size = converted.len() as u64;
         meta.checksum = crc32c::crc32c(&converted);

@@ -1,9 +1,10 @@
 //! Advances the log beyond the backup's last index, so that no index is used twice
-//! (`identifiers.rs` says why).
+//! (`identifiers.rs` says why). The *gap* is the distance from the end of the log to that index.
 //!
-//! A small gap is padded with empty entries. A large one is skipped by a jump (`consensus/snapshot/jump.rs`), unless a
-//! running member has not confirmed that it can jump. Then it is padded too, up to a limit. A member that is down does not prevent
-//! a jump: it gets an ordinary snapshot later.
+//! A small gap is padded with empty entries. A large one is skipped with a single entry, a *jump*
+//! (`consensus/snapshot/jump.rs`), unless a running member has not confirmed that it can jump. Then
+//! it is padded too, up to a limit. A member that is down does not prevent a jump: it gets an
+//! ordinary snapshot later.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub(super) struct Gap {
     target: LogIndex,
     /// The other members that have confirmed that they support this jump.
     upgraded: BTreeSet<NodeId>,
-    /// The number of times that the rest were asked.
+    /// The number of times that the remaining members were asked.
     questions: u32,
     asks_at: Timestamp,
     pads_at: Timestamp,
@@ -68,7 +69,8 @@ impl Gap {
         self.pads_at = time;
     }
 
-    /// The questions continue during the padding, so the upgrade of the last member ends it.
+    /// Decides what to do next. The members are still asked during the padding, so the log jumps as
+    /// soon as the last one is upgraded.
     pub(super) fn advance(
         &mut self,
         raft: &Raft,
@@ -99,7 +101,7 @@ impl Gap {
             if rest > FALLBACK_PADDED_MAX {
                 return match members.first() {
                     Some(&member) => Err(BackupRejection::TooFarAhead { member, gap: rest }),
-                    // No quorum is heard. It returns, or the leadership ends.
+                    // No quorum is reachable. Either it returns, or this node loses its leadership.
                     None => Ok(Crossing::Wait),
                 };
             }

@@ -22,8 +22,9 @@ pub(crate) fn check_index(index: LogIndex) -> Result<(), String> {
     }
 }
 
-/// Replaces the first bytes of `data` as `check` requires, and adjusts size and checksum in `meta`. They fit the
-/// new bytes exactly if they fitted the former ones.
+/// Removes a backup's sessions: rewrites the first bytes of `data` as `check` requires, and adjusts
+/// the size and checksum in `meta`. Those match the new bytes if and only if they matched the old
+/// ones.
 pub(crate) fn without_sessions(
     check: &RestoreCheck,
     meta: &mut SnapshotMeta,

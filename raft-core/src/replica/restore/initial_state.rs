@@ -68,7 +68,8 @@ impl<'a> InitialState<'a> {
         let index = self.meta.snapshot.id().index.max(LogIndex::FIRST);
         check_index(index).map_err(StartError::InitialState)?;
 
-        // Before the checksum is taken, so that members whose programs add different things notice that.
+        // Rewrite before the checksum is used below, so that members whose programs rewrite the
+        // import differently notice that.
         rewrite_import(
             check,
             &mut self.meta.snapshot,
@@ -89,7 +90,8 @@ impl<'a> InitialState<'a> {
             membership_at: first.id,
         };
 
-        // After the checksum was taken, because the members' conversions of one backup may differ in their order.
+        // Convert after the checksum was used, because the members' conversions of one backup may
+        // order the data differently.
         convert(check, &mut self.meta.snapshot, &mut self.data)
             .map_err(StartError::InitialState)?;
 
@@ -107,7 +109,8 @@ impl<'a> InitialState<'a> {
         };
         let verified = take_all(announced, check, next, StartError::UnreadableState);
 
-        // The search comes second, so that a rejected state leaves the transport unstarted.
+        // Look for a leader only after the check, so that a rejected state leaves the transport
+        // unstarted.
         let leader = verified.and_then(|()| match self.find_leader {
             Some(find_leader) => find_leader(identity, Arc::clone(snapshots)),
             None => Ok(None),

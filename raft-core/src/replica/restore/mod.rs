@@ -25,14 +25,17 @@ use crate::time::Timestamp;
 /// The progress of a restore. It exists only during one, so that other replicas pay nothing for it.
 #[derive(Default)]
 pub(super) struct Restoring {
+    /// On the leader: the restore that it runs.
     pub(super) attempt: Option<Attempt>,
     pub(super) abort: Option<Abort>,
-    /// The next turn of the attempt or the abort. They depend on the time, and an idle replica of a host has no turns.
+    /// The time at which the attempt or the abort is next advanced. They have timeouts, and an idle
+    /// replica of a host would not run otherwise.
     pub(super) wakes_at: Timestamp,
-    /// The restore whose begin the state machine has applied, and whose end it has not.
+    /// The restore whose first entry the state machine has applied, and whose last one it has not.
     pub(super) open: Option<Unfinished>,
     /// The disk space that it still needs on this node, in bytes.
     pub(super) needed_bytes: u64,
+    /// This member's check that the backup loads.
     pub(super) trial: Option<OwnTrial>,
 }
 
@@ -41,14 +44,18 @@ pub(super) struct Restoring {
 /// has the same effect.
 pub(super) struct Abort {
     pub(super) begin: LogId,
+    /// The result of the last proposal of the abort.
     pub(super) answer: Option<Answer>,
     pub(super) due: Timestamp,
 }
 
+/// This member's check that a backup loads (see `workers/trial.rs`), and the leader that has asked
+/// for it.
 pub(super) struct OwnTrial {
     pub(super) leader: NodeId,
     pub(super) begin: LogId,
     pub(super) readiness: Readiness,
+    /// Dropping this cancels the check.
     pub(super) _interest: Arc<()>,
 }
 
@@ -62,7 +69,8 @@ impl Restoring {
         self.is_leading().then_some(due)
     }
 
-    /// The state machine has returned a placeholder.
+    /// Records that the state machine has returned a placeholder snapshot, which holds only its
+    /// position.
     pub(super) fn note_placeholder(&mut self) {
         if let Some(attempt) = &mut self.attempt {
             attempt.placeholders = Placeholders::Used;

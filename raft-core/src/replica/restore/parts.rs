@@ -1,4 +1,5 @@
-//! Splits a restore into proposals, its *parts*, without starving ordinary writes.
+//! Splits a backup restore into proposals, its *parts*, without starving ordinary writes. The parts
+//! are a *begin*, the backup's *chunks*, and an *end* or an *abort*.
 //!
 //! The parts take at most half of the space for unapplied entries, so that writes have the other
 //! half.
@@ -24,7 +25,7 @@ const PADDING_MAX: usize = 16_384;
 /// The result of a proposal, when there is one.
 pub(crate) type Answer = oneshot::Receiver<ProposeResult>;
 
-/// Equal entries that are to be proposed.
+/// A proposal that is to be appended `count` times.
 pub(crate) struct Parts {
     pub(crate) proposal: Proposal,
     pub(crate) count: usize,
@@ -45,7 +46,8 @@ impl Parts {
 
     /// At most `count` entries that change nothing.
     pub(crate) fn padding(raft: &Raft, count: u64) -> (Self, Answer) {
-        // No restore begins at index zero. Unlike a blank entry, an abort has a response.
+        // Pad with aborts of a restore at index zero, where none begins. Unlike a blank entry, an
+        // abort has a response to wait for.
         let begin = LogIndex::ZERO;
         let (mut parts, answer) = Self::one(&Restoration::Abort { begin });
         let room = (raft.config().unapplied_bytes_max / 2).saturating_sub(raft.unapplied_bytes());

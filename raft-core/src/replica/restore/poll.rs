@@ -17,9 +17,11 @@ use crate::replica::workers::trial::Objection;
 use crate::report::RaftStatus;
 use crate::time::Timestamp;
 
-/// A member is silent after the questions of this many election timeouts. A leader without a quorum steps down earlier.
+/// A member counts as down when it has ignored the questions for this many election timeouts. A
+/// leader without a quorum steps down earlier.
 pub(super) const SILENT_TIMEOUTS: u32 = 2;
 
+/// The leader's question of whether the backup loads, and the members' answers.
 pub(super) struct Poll {
     pub(super) question: Question,
     members: BTreeMap<NodeId, Member>,
@@ -31,7 +33,8 @@ struct Member {
     readiness: Option<Readiness>,
     /// The index through which it stores the backup.
     stored: LogIndex,
-    /// The questions since it last showed progress. Unlike a time, this does not grow while the leader is paused.
+    /// The number of questions since the member last showed progress. Unlike a time, this does not
+    /// grow while the leader is paused.
     unanswered: u32,
     asked_at: Option<Timestamp>,
 }
@@ -48,7 +51,8 @@ impl Poll {
         let Some(member) = self.members.get_mut(&from) else {
             return;
         };
-        // A member that lacks chunks may need a snapshot, which it cannot get before the restore has ended.
+        // An answer from a member that lacks chunks does not count as progress. That member may
+        // need a snapshot, which it cannot get before the restore has ended.
         if readiness != Readiness::Staging || member.stored == self.question.through {
             member.unanswered = 0;
         }
@@ -82,8 +86,8 @@ impl Poll {
         Ok(awaited)
     }
 
-    /// Checks that a quorum still supports jumps. A jump that cannot be committed would stop all
-    /// writes.
+    /// Checks that a quorum still answers, before the leader proposes an entry that makes the log
+    /// skip ahead (see `gap.rs`). If that entry could not be committed, it would stop all writes.
     pub(super) fn check_jump(&self, status: &RaftStatus) -> Result<(), RestoreError> {
         let has_answered = |id| {
             self.members
@@ -135,7 +139,7 @@ impl Poll {
         match &member.readiness {
             Some(Readiness::Ready) => Ok(false),
             Some(Readiness::Objects(objection)) => Err(rejection(id, objection.clone())),
-            // The backup may have crashed it, and would then do so at every start.
+            // The backup may have crashed the member, and would then do so at every start.
             Some(Readiness::Trying) if is_silent => {
                 let reason = "it stopped answering while it tried the backup".into();
                 Err(rejection(id, Objection::NotStaged(reason)))

@@ -9,7 +9,8 @@ use crate::replica::workers::applier::Applier;
 use crate::store::walk::for_each_entry;
 use crate::store::{LogStore, StoreError};
 
-/// Lets the core append the state of a machine in memory that has restored no snapshot. May block.
+/// Gives the core the initial state of an in-memory state machine that has restored no snapshot, so
+/// that a leader can append that state to the log. May block.
 pub(super) fn offer_first_state(applier: &mut Applier, recovery: &mut Recovery, is_hosted: bool) {
     match applier.own_first_state() {
         Ok(Some(snapshot)) => recovery.offer_first_state(snapshot),

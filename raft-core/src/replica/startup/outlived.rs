@@ -1,5 +1,5 @@
-//! Starts a node whose state machine has applied commands that its log lost in a disaster recovery
-//! (rule 231).
+//! Starts a node whose state machine has applied commands that its log lost in a disaster recovery.
+//! Such a state machine has *outlived* its log.
 //!
 //! A state machine applies only committed entries, so such a state is better than the log. On the
 //! recovered node it becomes the group's state. Every other member must have that same state, and
@@ -36,8 +36,10 @@ pub(super) fn has_outlived_log(
     Ok(entry_at(log, applied.index)?.is_none_or(|entry| entry.id() != applied))
 }
 
-/// Stores the machine's state as a snapshot that takes the place of the forced membership, above every index that the state
-/// has seen. `None` unless this node was recovered and has not campaigned since, so that no other log has that entry.
+/// Stores the machine's state as a snapshot that replaces the membership entry which the recovery
+/// has forced into the log. The snapshot's index is above every index that the state has seen.
+/// `None` unless this node was recovered and has not campaigned since, so that no other log has
+/// that entry.
 pub(super) fn adopt_state(
     machine: &mut dyn StateMachine,
     identity: Identity,

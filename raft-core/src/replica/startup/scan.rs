@@ -18,7 +18,7 @@ pub(crate) struct Scan {
     pub(crate) recovery: Recovery,
     /// The position of the state machine, as far as the log was read.
     pub(crate) position: Position,
-    /// The restore that is in progress at that position, if any.
+    /// The backup restore that is in progress at that position, if any.
     pub(crate) gathering: Gathering,
     /// The last command that the state machine has stored itself.
     kept: Option<LogId>,
@@ -39,7 +39,8 @@ impl Scan {
         }
     }
 
-    /// Passes every entry to the core: by its outline if that is enough, and otherwise from the reader.
+    /// Passes every entry to the core. Where the store's summary in `outline` is enough, the
+    /// entries are not read.
     pub(crate) fn read_all(
         &mut self,
         reader: &mut dyn LogReader,
@@ -85,8 +86,8 @@ impl Scan {
     }
 }
 
-/// Whether the log shows that a machine which has applied `kept` has the state of a later `snapshot`: it holds
-/// both entries, and nothing after `kept` changes a state.
+/// Whether a state machine that has applied `kept` already has the state of the later `snapshot`.
+/// That is so if the log holds both entries, and no entry between them changes the state.
 pub(crate) fn lacks_nothing(
     reader: &mut dyn LogReader,
     bounds: &LogBounds,

@@ -1,5 +1,5 @@
 //! Repairs a state machine whose files are corrupt or lost, without giving up the node's log and
-//! vote (rule 228). Lone services and hosts take the same steps:
+//! vote. Lone services and hosts take the same steps:
 //!
 //! 1. The replica starts with a stand-in for its state machine. It votes and stores entries, applies none, and asks its leader
 //!    for a snapshot. The files of the state stay as they are.
@@ -31,8 +31,9 @@ use crate::store::support::folders::moves::move_folder;
 pub struct StateRepair {
     /// The fault of the state.
     pub fault: BadState,
-    /// If so, [move the state aside](BadState::move_aside), and start as usual. Otherwise start with
-    /// [a stand-in](BadState::stand_in).
+    /// Whether a replacement for the state is available. If so, [move the state
+    /// aside](BadState::move_aside), and start as usual. Otherwise start with [a
+    /// stand-in](BadState::stand_in).
     pub has_replacement: bool,
 }
 
@@ -45,6 +46,8 @@ pub struct BadState {
     paths: Option<Vec<PathBuf>>,
 }
 
+/// A state machine without data. It fails with `Replaceable` as soon as it is given commands or a
+/// snapshot.
 struct StandIn(BadState);
 
 /// The error of a stand-in that was given a state.
@@ -55,7 +58,7 @@ struct Replaceable(BadState);
 /// The number of times that one process repairs a replica. A disk that has corrupted it this often will probably do it again.
 pub const REPAIRS_MAX: usize = 3;
 
-/// The place in the error for a machine that is behind its placeholder.
+/// The `place` of the error from `machine_behind`, by which `after_start` recognizes it.
 const MACHINE: &str = "state machine";
 
 impl StateRepair {
@@ -165,7 +168,8 @@ impl StateMachine for StandIn {
     }
 }
 
-/// The error for a machine that lacks the state for which `placeholder` stands.
+/// The error for a state machine whose own files end before `placeholder`, a snapshot that records
+/// only the position through which those files were durable.
 pub(super) fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) -> StoreError {
     let found = kept.map_or("is empty".into(), |kept| format!("ends with entry {kept}"));
     let detail = format!(

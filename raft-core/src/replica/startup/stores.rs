@@ -20,6 +20,9 @@
 //!
 //! A machine that stands in for a corrupt one (`state_repair`), or has outlived its log (`outlived`), restores nothing. The
 //! node then runs without a state until its leader has sent one. So does a user's database that has neither a position nor a base.
+//!
+//! The *base* is the snapshot from which the node starts. A *placeholder* is a snapshot that
+//! records only the position of a durable state machine.
 
 use std::sync::Arc;
 
@@ -121,7 +124,7 @@ impl Recovered {
 pub(crate) enum Process<'a> {
     /// A lone node, with the state that empty stores begin with.
     Lone(Option<InitialState<'a>>),
-    /// A host, whose replicas log nothing that is usual.
+    /// A host, whose replicas do not log routine events.
     Host,
 }
 
@@ -135,7 +138,8 @@ struct Claimed {
     unreadable: Option<StoreError>,
     /// Whether the stores were rebuilt after corruption, and the group does not count them yet.
     is_repairing: bool,
-    /// Otherwise a lost or corrupt snapshot may have named a checkpoint.
+    /// Whether `list` is known to be complete. If not, a lost or corrupt snapshot may refer to a
+    /// checkpoint, so no checkpoint may be cleaned up.
     knows_all_snapshots: bool,
 }
 
@@ -182,7 +186,8 @@ pub(crate) fn recover(
     let kept = kept_by(machine.as_ref(), list.first(), reader.as_mut(), &stored)?;
     let kept = kept.filter(|_| !lacks_state);
     if is_repairing && purged.id == LogId::ORIGIN {
-        // The corruption may be in the spool that a placeholder names, which nothing verifies before the restore ends.
+        // Drop the snapshots that refer to a partly received backup (a *spool*). The corruption may
+        // be in that spool, which nothing verifies before the restore ends.
         list.retain(|meta| !matches!(snapshots.spooled(meta), Ok(Some(_))));
     }
     let mut builds =
@@ -273,8 +278,9 @@ fn continue_log(
     Ok(())
 }
 
-/// Begins to collect the stored data. A host's limit on cached entries reaches only running replicas, and all of them start
-/// at once. So they keep no log in memory but a tiny one, and read the entries that they need again (rule 416).
+/// Creates the `Recovery` that collects the stored log. A host's limit on cached entries applies
+/// only to running replicas, and all of them start at once. So a hosted replica caches its log only
+/// if it is tiny, and otherwise reads the entries again when it needs them.
 fn begin_recovery(
     config: &Config,
     is_hosted: bool,
@@ -314,7 +320,8 @@ fn binding(
     log: &dyn LogStore,
     snapshots: &NodeSnapshots,
 ) -> Result<Binding, StoreError> {
-    // On a host it is the membership of the group's creation, and no statement of an operator.
+    // On a host, the initial membership comes from the group's creation, so it does not express an
+    // operator's choice.
     let configured = spec.initial_membership.as_ref().filter(|_| !is_hosted);
     Ok(Binding {
         replica,
@@ -344,7 +351,7 @@ fn begin_tracked(
     Ok(())
 }
 
-/// Steps 0 to 2.
+/// Performs steps 0 to 2 of the list at the top of this file.
 fn claim_stores(
     spec: &ReplicaSpec,
     stores: &mut Stores,
@@ -434,7 +441,9 @@ fn begin_with(
     let snapshot = base.id();
 
     let mut restored = applier.restore(base).map(drop);
-    // A build that has received a snapshot beyond its reach goes on waiting. One that finds it here is a rollback, and fails.
+    // If this build has received a snapshot that it is too old to load, it goes on waiting for an
+    // upgrade. If the snapshot is from before this build first started, the program was rolled
+    // back, and the start fails.
     if builds.is_some_and(|tracker| tracker.foreign_through() < snapshot.index) {
         restored =
             restored.or_else(|reason| applier.halt_or_fail(reason, &mut Progress::default()));
@@ -535,7 +544,8 @@ fn first_entry(membership: Membership) -> Result<Entry, StoreError> {
     ))
 }
 
-/// In a host: stages steps 1 and 2 on empty stores, so that many new replicas share one commit. Blocks.
+/// In a host: writes steps 1 and 2 to empty stores without an fsync, so that many new replicas
+/// share one. Blocks.
 pub(crate) fn stage_if_empty(
     spec: &ReplicaSpec,
     incarnation: Incarnation,
@@ -599,8 +609,8 @@ fn newest_usable(
 /// The base snapshot of a node that runs without a state, and so needs only the header. If the
 /// stores can rebuild the state, a stand-in fails here instead, so that the real state machine
 /// takes over. A checkpoint cannot rebuild it, because it shares its files with the state. If the
-/// rebuild would replay commands of a different build, the node first asks for its leader's
-/// snapshot (rule 250).
+/// rebuild would replay commands of a different build, which may give different results, the node
+/// first asks for its leader's snapshot.
 fn base_without_state(
     machine: &mut dyn StateMachine,
     snapshots: &NodeSnapshots,
@@ -630,7 +640,8 @@ fn base_without_state(
     Ok(list.into_iter().next())
 }
 
-/// The last entry whose state the machine has. That is the `newest` snapshot's, if no entry up to there changes a state.
+/// The last entry that the state machine's own storage covers. That is the end of the `newest`
+/// snapshot if no entry between the two changes the state.
 fn kept_by(
     machine: &dyn StateMachine,
     newest: Option<&SnapshotMeta>,
@@ -655,7 +666,7 @@ pub(crate) fn check_initial_addresses(
     let Some(membership) = &spec.initial_membership else {
         return Ok(());
     };
-    // No node dials a sole member, so it may have a placeholder such as port 0.
+    // No node dials a sole member, so it may have a dummy address such as port 0.
     let form = match membership.members().len() {
         1 => AddressForm::Opaque,
         _ => form,
@@ -668,8 +679,9 @@ pub(crate) fn check_initial_addresses(
     }
 }
 
-/// Moves stores to the later recovery epoch of `who`, if they hold no more than an initial membership. That
-/// entry is removed first, so after a crash the stores are empty and this is repeated. Blocks.
+/// Moves stores to the later recovery epoch of `spec`, if they hold no more than an initial
+/// membership. That entry is removed first, so after a crash the stores are empty and this is
+/// repeated. Blocks.
 fn join_later_epoch(spec: &ReplicaSpec, stores: &mut Stores) -> Result<(), StartError> {
     if spec.epoch == RecoveryEpoch::default() {
         return Ok(());
