@@ -65,12 +65,14 @@ impl Node {
         self.create_backup_by(false).await
     }
 
-    /// The snapshot of a backup that `is_last` may use most of the `disk_reserve`.
+    /// As `create_backup`. If `is_last`, the group is about to be destroyed, and the snapshot may
+    /// use most of the `disk_reserve`.
     pub(crate) async fn create_backup_by(
         &self,
         is_last: bool,
     ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
-        // A backup is lost with its caller, so its deadline must allow for the largest state.
+        // The backup fails if its caller stops waiting, so the deadline must allow for the largest
+        // state.
         const DAY: Duration = Duration::from_secs(24 * 3_600);
 
         let (reply, answer) = oneshot::channel();

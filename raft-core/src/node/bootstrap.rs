@@ -98,7 +98,8 @@ impl Node {
                 return Err(FoundError::Exists);
             }
 
-            // A read is served when the leader's first entry is committed, which a change waits for too.
+            // A linearizable read waits until the leader's first entry is committed. Membership
+            // changes are accepted from then on too.
             if self.read_point(ReadMode::Linearizable).await.is_ok() {
                 return Ok(());
             }

@@ -40,7 +40,7 @@ use crate::transport::Transport;
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
     pub(crate) shared: Arc<ReplicaShared>,
-    /// The event loop ends when the last of these is dropped.
+    /// The queue to the event loop, which ends when the last sender is dropped.
     pub(crate) requests: Requests,
 }
 
@@ -48,14 +48,18 @@ pub struct Node {
 pub(crate) struct HostShared {
     /// The address at which the transport listens; `None` if it has none.
     pub(crate) address: Option<String>,
-    /// A handle must not keep the transport of a stopped node. `None` in the simulator.
+    /// Weak, because a handle must not keep the transport of a stopped node alive. `None` in the
+    /// simulator.
     pub(crate) transport: Option<Weak<dyn Transport>>,
     /// Whether the transport knows that no other node can have this one as a member.
     pub(crate) is_new_to_network: bool,
     pub(crate) replies: ReplyQueues,
-    /// `None` in the simulator.
+    /// Collects a service's calls, so that they reach the event loop together. `None` in the
+    /// simulator.
     pub(crate) batch: Option<Arc<CallBatch>>,
+    /// The callbacks into the service, for rolling upgrades.
     pub(crate) hooks: HookSlot,
+    /// Saves a group's state before it is destroyed or replaced by a backup.
     pub(crate) loss_hook: LossHookSlot,
     /// The time at which the link with each host has last worked.
     pub(crate) links_heard: Mutex<BTreeMap<NodeId, Timestamp>>,
@@ -81,10 +85,13 @@ pub(crate) struct ReplicaShared {
     pub(crate) command_versions: CommandVersions,
     /// Reads the size of the state machine's session tables.
     pub(crate) session_meter: Option<SessionMeter>,
-    /// Whether a backup of a checkpoint leaves the log while it is restored.
+    /// Whether a backup in checkpoint format is moved out of the log while it is restored, and so
+    /// needs disk space only once.
     pub(crate) spools_backups: bool,
+    /// Access to the snapshot store and the restore check, which ends when the replica stops.
     pub(crate) loan: Loan,
-    /// Set by the first subscription that needs a session table.
+    /// The copies of the session table that subscriptions share. Set by the first subscription that
+    /// needs one.
     pub(crate) replays: OnceLock<Arc<Replays>>,
     /// The number of proposals whose callers were told that the outcome is unknown.
     pub(crate) proposals_failed: AtomicU64,

@@ -10,7 +10,8 @@ use crate::replica::api::status::Status;
 use crate::replica::requests::request::Request;
 use crate::report::{Leadership, RoleName, TransferTarget};
 
-/// A barrier waits for held proposals for this many election timeouts, as a read does for the state machine.
+/// A barrier waits this many election timeouts for proposals that are queued outside the log, as
+/// long as a read waits for the state machine.
 const BARRIER_TIMEOUTS: u32 = 20;
 
 /// # Leadership
@@ -133,7 +134,8 @@ impl Node {
         self.send(Request::Campaign);
     }
 
-    /// Waits until the proposals that are held now are in the log, or rejected.
+    /// Waits until the proposals that admission control now holds outside the log are appended or
+    /// rejected.
     async fn await_held(&self) -> Result<Status, ReadError> {
         let clock = &self.shared.clock;
         let began = clock.now();

@@ -43,7 +43,8 @@ impl Node {
                 }
             }
 
-            // A failed read is a step too, so only the time may end this wait.
+            // Pause for a fixed time. Waiting for the core's next event would spin, because the
+            // failed read is such an event.
             let pause = self.shared.config().heartbeat_interval;
             status = self.status_within(u64::MAX, pause).await?;
         }

@@ -14,9 +14,9 @@
 //! a leader first transfers its leadership. A node also stops at a [fault](StopReason::Fault), or
 //! when a store or the state machine fails.
 //!
-//! First every waiting caller is answered with the reason. Then the threads are joined and the log
-//! is closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the
-//! handles were dropped, all this happens in the background.
+//! First every waiting caller is answered with the reason. Then the threads are joined and the
+//! stores are closed, and then [`Node::stopped`] resolves. If the handles were dropped, all this
+//! happens in the background.
 
 // Rustdoc lists the methods of `Node` in this order. The blank lines keep rustfmt from sorting it.
 mod propose;

@@ -139,14 +139,14 @@ impl Node {
         }
     }
 
-    /// As [`Node::status_within`] an election timeout.
+    /// As [`Node::status_within`], with a limit of one election timeout.
     pub(crate) async fn status_after(&self, steps: u64) -> Result<Box<Status>, StopReason> {
         let within = self.shared.config().election_timeout;
         self.status_within(steps, within).await
     }
 
-    /// The status, as soon as the core has made more than this number of steps, or `within` has passed. The core makes its
-    /// first step when it starts.
+    /// The status, as soon as the core has handled more than `steps` events, or `within` has
+    /// passed. The core handles its first event when it starts.
     pub(super) async fn status_within(
         &self,
         steps: u64,

@@ -148,7 +148,7 @@ impl Node {
         }
     }
 
-    /// Proposes the commands as they are.
+    /// Proposes the commands without adding stamps (see `stamped.rs`).
     pub(super) async fn submit_many(
         &self,
         commands: Vec<Bytes>,
@@ -160,7 +160,8 @@ impl Node {
             .map(|command| self.adapt(command))
             .collect();
 
-        // They wait together, so that they share the time limit.
+        // Ask the service about all commands before awaiting any, so that they share the time
+        // limit.
         let admissions: Vec<_> = commands
             .iter()
             .enumerate()

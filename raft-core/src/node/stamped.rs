@@ -3,6 +3,9 @@
 //!
 //! During a rolling upgrade, a member may not read the latest format of stamps. The commands are
 //! then proposed in an earlier format, or without a stamp.
+//!
+//! A state machine may need *preparations*: entries that must be applied before it can stamp
+//! commands. A stamp's format adds `STAMP_VERSION` times its number to the command's version.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -21,8 +24,10 @@ use crate::state_machine::StateMachineError;
 use crate::state_machine::stamp::{Envelope, STAMP_VERSION, Stamping};
 use crate::time::Timestamp;
 
-/// The time that the members of a new group get to tell their versions, before a command does without the latest format.
+/// How long the members of a new group get to report their command versions, before a command falls
+/// back to an earlier stamp format.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The pause between two attempts during that time.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The way to continue after an attempt with stamps.
@@ -75,8 +80,9 @@ impl Node {
         })
     }
 
-    /// Commits the preparations that the machine lacks, and waits until this replica has applied them. An error has the outcome
-    /// of the command that waits, which was not proposed.
+    /// Commits the preparations that the state machine lacks, and waits until this replica has
+    /// applied them. An error's outcome is always `NeverApplied`, because it refers to the waiting
+    /// command, which was not proposed.
     pub(crate) async fn prepare(
         &self,
         stamping: &Stamping,
@@ -198,7 +204,7 @@ impl Node {
         results: &[ProposeResult],
         deadline: Option<Timestamp>,
     ) -> AfterAttempt {
-        // The format of a member that is known to lack this one.
+        // The latest stamp format of a member that is known not to support `format`.
         let mut outdated = None;
         let mut is_silent = false;
         for result in results {
@@ -235,7 +241,9 @@ impl Node {
         let latest_in_use = in_log.checked_sub(earlier * STAMP_VERSION);
         let is_in_use = |command| self.shared.command_versions.of(command) <= latest_in_use;
 
-        // A member or a log with a later format seems to know every version of an earlier one, so the leader's check does not suffice.
+        // The stamp format is the high part of a command version. So a member or a log with a later
+        // format seems to know every command version of an earlier format, and the leader's check
+        // does not suffice.
         let is_known = earlier < format && (outdated.is_some() || commands.iter().all(is_in_use));
         match earlier {
             1.. if is_known => AfterAttempt::FallBack(earlier),
@@ -263,13 +271,16 @@ fn with_stamp(stamping: &Stamping, format: u16, payload: &Bytes) -> Result<Bytes
     Ok(envelope.encode())
 }
 
-/// A different member may be able to propose the command.
+/// Logs the error, and returns `NotLeader`, because a different member may be able to propose the
+/// command.
 fn unavailable(error: &StateMachineError) -> ProposeError {
     tracing::warn!(%error, "the state machine cannot prepare a command");
     ProposeError::NotLeader { leader: None }
 }
 
-/// Removes the stamp's share from the versions in an error, unless the stamp is the obstacle.
+/// Subtracts the stamp format's part from the versions in a `TooNew` error, so that it shows the
+/// user's own command versions. Leaves the error unchanged if the stamp format is what the member
+/// lacks.
 fn in_users_versions(error: ProposeError) -> ProposeError {
     let ProposeError::TooNew {
         version,

@@ -34,17 +34,21 @@ pub struct Subscription {
 /// Reads the log. It may have to begin before the first entry that the subscriber wants.
 struct Cursor {
     node: Node,
+    /// Keeps the node from removing the entries and snapshots that the cursor needs.
     hold: Arc<Hold>,
     /// The cursor has begun after this entry.
     start: LogIndex,
-    /// The last entry that was taken.
+    /// The last entry that the cursor has processed.
     taken: LogIndex,
-    /// The entries after it that were read.
+    /// The entries after `taken` that were read and are not processed yet.
     entries: Entries,
+    /// Tracks a backup restore in the entries.
     gathering: Gathering,
-    /// The end of a restore for whose begin the cursor has moved back.
+    /// The last entry of a backup restore that began before `start`. The cursor has moved back to
+    /// the restore's first entry, to find out whether it was complete.
     doubtful_end: Option<LogId>,
     sessions: SessionReplay,
+    /// The node's in-memory cache of newly applied entries.
     feed: FeedReader,
     reading: PendingRequest<Result<Entries, LogIndex>>,
     starting: PendingRequest<Started>,
@@ -55,8 +59,9 @@ struct Cursor {
 /// requests.
 struct PendingRequest<T>(Option<oneshot::Receiver<T>>);
 
+/// The cursor's copy of the session table, which tells which commands were really applied.
 enum SessionReplay {
-    /// The state machine has none.
+    /// The state machine has no sessions.
     Unused,
     /// The table must be loaded, from a snapshot that ends at this index or later.
     Needed(BeginReplay, LogIndex),
@@ -167,7 +172,8 @@ impl Cursor {
         }
     }
 
-    /// Takes the first of the entries that were read. A clone of it would contend with all other subscriptions for its counter.
+    /// Processes the first of the entries that were read. Borrows it, because a clone would contend
+    /// with all other subscriptions for its reference count.
     fn take_first(&mut self, next: LogIndex) -> Result<Option<Committed>, SubscriptionError> {
         let mut entries = std::mem::take(&mut self.entries);
         let Some((entry, rest)) = entries.split_first() else {
@@ -197,7 +203,8 @@ impl Cursor {
             }
             // The backup has replaced the session table too.
             (Gathered::Whole(_), _) => self.sessions.reload(entry.index()),
-            // Only the entries from its begin on show whether a restore is complete.
+            // Whether this restore was complete shows only from its first entry on, so move back
+            // there.
             (_, Some(Restoration::End { begin, .. }))
                 if is_wanted
                     && begin.previous() < self.start
@@ -247,7 +254,9 @@ impl Cursor {
                 self.join_replay_ahead();
             }
             (Err(purged), SessionReplay::Unused) => {
-                // A leader proposes an end only after all chunks, so the restore has almost certainly taken effect.
+                // The restore's first entries are purged, so it cannot be checked. But a leader
+                // proposes the last entry only after all chunks, so the restore has almost
+                // certainly taken effect.
                 if let Some(at) = self.doubtful_end.filter(|end| end.index == next) {
                     return Err(SubscriptionError::Restored { at });
                 }
@@ -259,7 +268,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Lets go of a copy of the session table if a different one has reached the same place.
+    /// Switches to the shared copy of the session table that is furthest ahead and covers this
+    /// position, so that a second copy can be freed.
     fn join_replay_ahead(&mut self) {
         if let SessionReplay::Replayed(_, replay) = &mut self.sessions
             && let Some(replays) = self.node.shared.replays.get()
@@ -347,7 +357,8 @@ impl<T> PendingRequest<T> {
 }
 
 impl SessionReplay {
-    /// Gives up the table, for that of a snapshot which ends at `at_least` or later.
+    /// Drops the session table. It is loaded again from a snapshot that ends at `at_least` or
+    /// later.
     fn reload(&mut self, at_least: LogIndex) {
         if let Self::Replayed(begin, _) = self {
             *self = Self::Needed(*begin, at_least);

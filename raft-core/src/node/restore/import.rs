@@ -15,10 +15,11 @@ impl BackupDescription {
     /// the data of a snapshot of hashicorp/raft or openraft. The log of a group that imports them continues above
     /// `last_index`, so indexes in the state stay unique.
     ///
-    /// Reads `data` to its end for its size and checksum, which may block. Then pass the same bytes to
-    /// [`NodeBuilder::initial_state`](crate::node::NodeBuilder::initial_state), which starts a new group at
-    /// `last_index`, or to [`Node::restore_backup`](crate::node::Node::restore_backup), which first appends empty
-    /// entries up to there.
+    /// Reads `data` to its end for its size and checksum, which may block. Then pass the same bytes
+    /// to [`NodeBuilder::initial_state`](crate::node::NodeBuilder::initial_state), which starts a
+    /// new group at `last_index`, or to
+    /// [`Node::restore_backup`](crate::node::Node::restore_backup), which moves the log beyond that
+    /// index.
     ///
     /// The bytes must be the whole state. For a SQLite database, pass the file that `VACUUM INTO` writes.
     ///
@@ -37,7 +38,7 @@ impl BackupDescription {
         let mut data = Digesting::new(data);
         io::copy(&mut data, &mut io::sink())?;
 
-        // A restore keeps the group's own members and term, so these are placeholders.
+        // A restore keeps the group's own members and term, so these are dummy values.
         let membership = Membership::of_voters([(1, "imported")]).map_err(io::Error::other)?;
         let id = LogId::new(Term::ZERO, last_index);
         let header = SnapshotHeader {

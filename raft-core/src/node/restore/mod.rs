@@ -170,7 +170,8 @@ impl Node {
         }
     }
 
-    /// Leaves half of the time until `deadline` to the restore.
+    /// Lets the backup schedule save the state that the restore will replace. That may take half of
+    /// the time until `deadline`.
     async fn save_replaced_state(
         &self,
         backup: &BackupDescription,
@@ -182,7 +183,8 @@ impl Node {
             return Ok(());
         }
 
-        // The saved state may stay on this disk, so each rejected restore would leave less room for the next.
+        // Check the space first. The saved state may stay on this disk, so each rejected restore
+        // would leave less room for the next.
         self.check_own_space(backup)?;
 
         let now = self.shared.clock.now();
@@ -203,7 +205,8 @@ impl Node {
         self.order_restore(backup, Some(data), deadline).await
     }
 
-    /// Without `data`, the restore is only a check.
+    /// Sends the restore to the replica, and starts the thread that reads `data`. Without `data`,
+    /// it is a dry run.
     async fn order_restore(
         &self,
         backup: BackupDescription,

@@ -15,19 +15,20 @@ use crate::replica::restore::identifiers::{check_index, without_sessions};
 use crate::replica::workers::checking::next_piece;
 use crate::snapshot::ContentDigest;
 
-/// The most bytes of a checkpoint between two chances to purge the log.
+/// The largest number of backup bytes between two chances to purge the log (see
+/// `replica/workers/spooling.rs`).
 const PURGE_STEP_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) struct BackupReader {
     pub(super) node: Node,
     pub(super) backup: BackupDescription,
     pub(super) data: Box<dyn Read + Send>,
-    /// Whether the restore ends before it needs any data.
+    /// Whether this is a dry run, which ends before it needs any data.
     pub(super) is_check: bool,
 }
 
 impl BackupReader {
-    /// Answers the demands until the restore has ended.
+    /// Answers the replica's requests to open and read the backup, until the restore has ended.
     pub(super) fn serve(mut self, mut demands: mpsc::UnboundedReceiver<Demand>) {
         let mut read = ContentDigest::NOTHING;
         while let Some(demand) = demands.blocking_recv() {
@@ -41,7 +42,8 @@ impl BackupReader {
                     let meta = &self.backup.snapshot;
                     let piece = next_piece(self.data.as_mut(), meta, &mut read, bytes_max);
                     if piece.as_ref().is_ok_and(Bytes::is_empty) {
-                        // The trial needs the disk space of a rewritten import.
+                        // Drop the reader now. It may be a rewritten copy of an import, whose disk
+                        // space the check of the backup needs.
                         self.data = Box::new(io::empty());
                     }
                     drop(reply.send(piece.map_err(RestoreError::Data)));
