@@ -26,7 +26,8 @@ pub(super) fn compare(
     }
 }
 
-/// The source's bytes were verified against the same checksums when they were copied.
+/// Compares the target's snapshots with the source's sizes and checksums. The source is not read
+/// again: its bytes were verified against the same checksums when they were copied.
 fn compare_snapshots(
     to: &Stores,
     found: &SourceContents,

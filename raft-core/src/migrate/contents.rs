@@ -46,7 +46,7 @@ impl SourceContents {
     }
 }
 
-/// The records that are copied as they are.
+/// The stable records that are copied unchanged: all but the identity and the migration marker.
 pub(super) fn records(stores: &Stores) -> Result<Vec<(StableKey, Vec<u8>)>, StoreError> {
     let own = [StableKey::Identity, StableKey::MigrationMarker];
     let mut records = Vec::new();

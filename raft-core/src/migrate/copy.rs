@@ -12,11 +12,12 @@ use crate::id::{ChainLink, LogIndex};
 use crate::snapshot::SnapshotMeta;
 use crate::store::{LogReader, LogStore, SnapshotStore, StoreError, Stores};
 
-/// Syncs or stages the target's log after a change, which has appended this many bytes. A store
-/// keeps entries in memory until they are durable.
+/// Called after each change to the target's log, with the number of bytes appended. It must fsync
+/// the log, or stage the change for a group commit, because a store keeps entries in memory until
+/// they are durable.
 pub type SaveFn<'a> = &'a mut dyn FnMut(&mut dyn LogStore, usize) -> Result<(), StoreError>;
 
-/// The [`SaveFn`] for a target that shares its commits with no other.
+/// The [`SaveFn`] that fsyncs after each change, for a target that takes no part in a group commit.
 pub(super) fn sync_each(log: &mut dyn LogStore, _bytes: usize) -> Result<(), StoreError> {
     log.sync()
 }
@@ -88,7 +89,8 @@ fn copy_snapshot(
     Ok(())
 }
 
-/// Gets a piece of a snapshot, and the number of bytes through the end of that piece.
+/// A callback that gets a piece of a snapshot, and the number of bytes read so far, including that
+/// piece.
 pub(super) type PieceFn<'a> = &'a mut dyn FnMut(&[u8], u64) -> Result<(), StoreError>;
 
 /// Reads a snapshot to its end, which verifies it, and passes each piece to `show`.
@@ -135,7 +137,7 @@ fn copy_log(
 
     let missing = last.next()..found.bounds.range().end;
     for_each_batch(reader.as_mut(), missing, &mut |entries| {
-        // The store need not clone shared entries, which would take an allocation for each.
+        // Append the entries as a shared batch, so that the store need not clone each one.
         let entries = Entries::from(entries);
         to.log.append_shared(&entries)?;
         save(
@@ -149,7 +151,7 @@ fn copy_log(
     })
 }
 
-/// Makes the target's log a prefix of the source's log, and returns its last entry.
+/// Makes the target's log a prefix of the source's log, and returns the index of its last entry.
 fn resume_log(
     reader: &mut dyn LogReader,
     to: &mut Stores,
@@ -171,7 +173,8 @@ fn resume_log(
         return Ok(at);
     }
 
-    // The source has changed meanwhile, and these entries are no longer part of its log.
+    // The target's log is not a prefix of the source's, for example because the node has run on the
+    // source since an earlier attempt. Drop the target's entries, and copy from the start.
     to.log.truncate_suffix(held.range().start)?;
     if held.purged != wanted.purged {
         if held.purged.id.index >= wanted.purged.id.index {

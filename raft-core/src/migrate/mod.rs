@@ -105,7 +105,8 @@ pub fn migrate(
         Attempt::Nothing => begin(to, &found.identity, places)?,
     };
 
-    // A retired source is copied again too, in case the copy was corrupted or lost.
+    // Copy and compare even if an earlier attempt has marked the source as `Departed`, in case the
+    // target was corrupted or lost since.
     copy(from, to, &found, &mut sync_each, watch)?;
     compare(from, to, &found, watch)?;
 
@@ -126,12 +127,15 @@ pub fn migrate(
 enum Attempt {
     /// No attempt was made.
     Nothing,
-    /// The copy with this ticket was begun, and does not count yet.
+    /// An attempt has begun, and the target cannot be started yet. The value is the *ticket*: a
+    /// random number that ties the source's and the target's markers to the same migration.
     Begun(u64),
-    /// The copy counts.
+    /// The target is marked as complete.
     Complete,
 }
 
+/// Finds out from the two migration markers how far earlier attempts got. `whose` is the source's
+/// identity.
 fn stage(
     whose: &Identity,
     source: Option<MigrationMarker>,
@@ -151,7 +155,8 @@ fn stage(
         (Some(Departed { to, .. }), _) => Err(MigrateError::Departed { to }),
         (Some(Arrived { .. }) | None, None) => Ok(Attempt::Nothing),
         (Some(Arrived { .. }) | None, Some(target)) => match target {
-            // If the original is retired, this unfinished copy may hold the node's only data.
+            // The target is an unfinished copy of a different node. If that node's source is marked
+            // as `Departed`, this copy may hold its only data.
             Arriving { identity, from, .. } if identity != *whose => {
                 occupied(format!("an unfinished copy of {from}"))
             }
@@ -161,7 +166,7 @@ fn stage(
     }
 }
 
-/// Marks empty stores as an unfinished copy.
+/// Checks that the target is empty, and marks it as an unfinished copy. Returns the new ticket.
 fn begin(
     to: &mut Stores,
     identity: &Identity,

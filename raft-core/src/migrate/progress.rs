@@ -28,7 +28,8 @@ pub enum Stage {
 pub type ProgressFn<'a> = &'a mut dyn FnMut(Progress);
 
 impl Progress {
-    /// Reports the beginning of a stage, of which an earlier attempt has `done` a part.
+    /// Reports the start of a stage to `watch`. `done` is the amount that an earlier attempt has
+    /// completed.
     pub(super) fn begin(stage: Stage, done: u64, total: u64, watch: ProgressFn<'_>) -> Self {
         let progress = Self { stage, done, total };
         watch(progress);

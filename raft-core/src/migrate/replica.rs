@@ -1,5 +1,9 @@
-//! Copies one replica of a host between stores. It writes no migration markers, because its caller
-//! marks the whole data directories.
+//! Copies one replica of a multi-group host to a different kind of store, as part of migrating the
+//! whole host.
+//!
+//! Two running copies of a replica could vote twice in one term. `migrate` prevents that with
+//! markers in both stores. The functions here write no such markers, because their caller marks the
+//! host's old and new data directories as a whole.
 
 use super::compare::compare;
 use super::contents::SourceContents;
@@ -9,8 +13,10 @@ use super::error::MigrateError;
 use super::progress::ProgressFn;
 use crate::store::{MigrationMarker, StableRecord as _, Stores};
 
-/// Copies a replica, reads it back and compares it. `to` is empty or holds an earlier attempt. The
-/// caller must ensure that only one of the two copies can be started.
+/// Copies a replica from the stores `from` to the stores `to`, reads the copy back, and compares it
+/// with the source. The identity record (which names the cluster, the group and the node) is
+/// written last. `to` must be empty, or hold an interrupted attempt, which is resumed. The caller
+/// must ensure that only one of the two copies can be started.
 ///
 /// # Errors
 /// [`MigrateError`]. The source is never changed.
@@ -18,7 +24,7 @@ pub fn copy_replica(from: &Stores, to: &mut Stores) -> Result<(), MigrateError> 
     copy_replica_with_progress(from, to, &mut |_| {})
 }
 
-/// As [`copy_replica`], and shows its progress to `watch`.
+/// As [`copy_replica`], and reports its progress to `watch`.
 ///
 /// # Errors
 /// As [`copy_replica`].
@@ -35,8 +41,10 @@ pub fn copy_replica_with_progress(
     Ok(())
 }
 
-/// The first half of [`copy_replica`], for replicas that share the commits of a host. `to` gets no
-/// identity yet.
+/// The first half of [`copy_replica`]: copies everything except the identity record, and verifies
+/// nothing by reading back. `save` is called after each change to the target's log, in place of an
+/// fsync, so that the caller can make the writes of many replicas durable with one group commit.
+/// Call `verify_replica` after that commit.
 ///
 /// # Errors
 /// As [`copy_replica`], and those of `save`.
@@ -45,8 +53,8 @@ pub fn stage_replica(from: &Stores, to: &mut Stores, save: SaveFn<'_>) -> Result
     copy(from, to, &SourceContents::of(from)?, save, &mut |_| {})
 }
 
-/// The second half, after the host's commit: reads the copy back, compares it, and gives it the
-/// identity.
+/// The second half of `copy_replica`: reads the copy back, compares it with the source, and writes
+/// its identity record. Call it once the writes of `stage_replica` are durable.
 ///
 /// # Errors
 /// As [`copy_replica`].
