@@ -12,9 +12,10 @@ use crate::store::{LogBounds, LogReader, StoreError};
 #[derive(Debug, Default)]
 pub(super) struct Candidates(BTreeMap<LogIndex, Vec<Entry>>);
 
-/// A log with gaps. Neighbouring entries follow each other.
+/// A log that may have gaps. Adjacent entries are linked by their checksums.
 #[derive(Clone, Debug)]
 pub(super) struct Chain {
+    /// The name of the directory, for errors.
     place: String,
     pub(super) bounds: LogBounds,
     pub(super) entries: BTreeMap<LogIndex, Entry>,
@@ -32,7 +33,8 @@ impl Candidates {
         true
     }
 
-    /// The most up-to-date log after `base`. `ends` are entries that are known to have existed.
+    /// Builds the most up-to-date log after the entry `base`. `ends` are entries that are known to
+    /// have existed, although they may not have been salvaged.
     ///
     /// The log ends with the greatest entry by term and index, because the leader that created it
     /// had every committed entry of earlier terms (thesis §3.6.1). From there each entry names the

@@ -46,11 +46,11 @@ pub enum RecoverError {
         /// Those members, with their addresses.
         kept: String,
     },
-    /// The new membership has the goal of a different change.
+    /// The new membership is a joint one, or an intermediate step of a membership change.
     #[error("the new membership ({0}) is part of an unfinished change: name the final members")]
     Unsettled(String),
-    /// The node was stopped during a restore, so it cannot send its state to the other voters of
-    /// the new membership.
+    /// The node was stopped while a backup was being restored, so it cannot send a snapshot to the
+    /// other voters of the new membership.
     #[error(
         "a backup was being restored, and node {0} can send no snapshot until a quorum has ended that restore: \
          recover it as the only voter, and add the others afterwards"

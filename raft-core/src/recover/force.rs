@@ -63,11 +63,12 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
         vote: Some(identity.node),
     };
 
-    // No earlier entry may look like one of the new epoch.
+    // Terms tell the epochs apart, so the new epoch must be later than every stored term.
     check_epoch(now.identity.epoch, plan)?;
     check_epoch(earliest_epoch(&plan.found), plan)?;
     let (planned, is_appended) = (&plan.found, now.last == entry.link());
-    // Each step is done only after all earlier ones.
+    // Find out how far an interrupted attempt got. A step counts as done only if all earlier ones
+    // are.
     let is_fenced = now.identity == identity;
     let is_voted = is_fenced && now.hard_state == hard_state;
     let fits = (is_fenced || now.identity == planned.identity)
@@ -109,8 +110,9 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     Ok(())
 }
 
-/// Whether the node has only a placeholder, and may be within a restore, where it takes no whole
-/// snapshot.
+/// Whether the node may be unable to send a snapshot to other voters. That is so if its newest
+/// snapshot is a placeholder (a position without the state machine's data), and the restore of a
+/// backup may be in progress, during which no full snapshot can be taken.
 fn may_withhold_snapshot(stores: &Stores, found: &Found) -> Result<bool, RecoverError> {
     let mut list = stores.snapshots.list()?.into_iter();
     let Some(newest) = list.find(|meta| Some(meta.id()) == found.snapshot) else {
@@ -129,8 +131,9 @@ fn may_withhold_snapshot(stores: &Stores, found: &Found) -> Result<bool, Recover
     Ok(has_begun)
 }
 
-/// Completes a recovery whose entry is in the log but may not be synced yet. By the recovery the
-/// operator has also decided what to do with data that the node had stopped to protect.
+/// Completes a recovery whose membership entry is in the log, but may not be fsynced yet. Also
+/// clears any `ProtectiveStop`: by forcing the membership, the operator has decided what happens to
+/// the data that the node had stopped to protect.
 fn finish(stores: &mut Stores) -> Result<(), RecoverError> {
     stores.log.sync()?;
     ProtectiveStop::settle(stores.stable.as_mut())?;
@@ -223,7 +226,7 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
     }
 
     if former.is_some_and(|former| !former.stores_were_empty) && plan.membership.contains(node) {
-        // A rebuilt node would abstain from the first election, which needs its vote.
+        // A node with rebuilt stores would not vote, and the first election needs every voter.
         settle_repair(stores)?;
     }
     if known.is_some_and(|known| known.epoch == plan.epoch) {
@@ -236,7 +239,8 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
         ..claimed.unwrap_or(wanted)
     };
     if FormerIncarnations::load(stable)?.is_none() {
-        // The same record as when a node starts on empty stores: no identity is ever without it.
+        // Write the record that a node writes when it starts on empty stores, because an identity
+        // must never be stored without it.
         FormerIncarnations::of_empty_stores().save(stable)?;
     }
     identity.save(stores.stable.as_mut())?;

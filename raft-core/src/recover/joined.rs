@@ -36,21 +36,25 @@ pub struct JoinedLog {
     term: Term,
     /// The snapshot, and its directory.
     snapshot: Option<(SnapshotMeta, Snapshots)>,
-    /// Whether the snapshot is a placeholder, so that the node's state machine has the only state.
+    /// Whether the snapshot is a placeholder: it records only a position, and the data exists only
+    /// in the node's state machine.
     is_placeholder: bool,
-    /// That node's snapshots.
+    /// The snapshots of the node that gets the log.
     own_snapshots: Snapshots,
     needs_rebuild: bool,
+    /// The joined entries, up to the first gap.
     chain: Chain,
+    /// The gaps that no directory could fill.
     missing: Vec<Range<LogIndex>>,
     /// The number of intact entries after the first missing one.
     unusable: usize,
+    /// The nodes that have lost data.
     new_disks: BTreeSet<NodeId>,
-    /// A line for each directory.
+    /// A line of the report for each directory.
     sources: Vec<String>,
 }
 
-/// The number of entries in one commit, when the log is written.
+/// The number of entries per fsync when the joined log is written.
 const BATCH_ENTRIES: usize = 256;
 /// The report names no more gaps than this.
 const GAPS_SHOWN: usize = 10;
@@ -167,9 +171,9 @@ impl JoinedLog {
         }
     }
 
-    /// Writes the node's identity, the snapshot and the log to empty stores, durably. That keeps
-    /// them while a hosted replica that [needs a rebuild](Self::needs_rebuild) is erased. Never
-    /// start a node on the copy: it lacks the vote.
+    /// Writes the node's identity, the snapshot and the log to empty stores, durably. This
+    /// temporary copy preserves them while a hosted replica that [needs a
+    /// rebuild](Self::needs_rebuild) is erased. Never start a node on the copy: it lacks the vote.
     ///
     /// # Errors
     /// [`RecoverError::NotEmpty`], [`RecoverError::NoBeginning`], [`RecoverError::Store`].
@@ -270,7 +274,9 @@ fn copy_snapshot(
     sink.finish().map(drop)
 }
 
-/// The identity of `owner` in the latest epoch of the directories. The first directory is its own.
+/// The identity of `owner`, with the latest recovery epoch that any directory has. The first of
+/// `all` is the owner's directory. Fails if a directory belongs to a different group, or if the
+/// owner has data of an earlier epoch.
 fn latest_epoch(owner: Identity, all: &[Remains]) -> Result<Identity, RecoverError> {
     let mut epoch = owner.epoch;
     for remains in all {
@@ -318,8 +324,9 @@ fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, Snapshots)>, Sto
     Ok(found)
 }
 
-/// The first intact snapshot. A stub counts only in the node's `own` directories, because its state
-/// is not in it.
+/// The first intact snapshot. A stub (a snapshot that only points to data in the state machine's
+/// files) is usable only from the node's `own` directories, because a different node's files are
+/// not copied.
 fn first_usable(
     snapshots: Vec<(SnapshotMeta, Snapshots)>,
     own: &[PathBuf],

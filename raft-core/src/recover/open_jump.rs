@@ -1,5 +1,9 @@
-//! Finds the jump of a restore that a stopped member has not applied yet
-//! (`consensus/snapshot/jump.rs`).
+//! Finds and removes an *open jump* in a stopped member's log.
+//!
+//! The restore of a backup may end with a *jump*: an entry that makes the log skip ahead to a much
+//! later index (`consensus/snapshot/jump.rs`). The jump is *open* until it is applied, and the
+//! entries after it are never applied. A recovery's membership entry would be skipped too, so the
+//! recovery removes an open jump, which cancels that restore.
 //!
 //! A recovery removes it, and so cancels its restore, because a forced membership after it would be
 //! skipped by the jump.
@@ -9,7 +13,7 @@ use crate::id::{ChainLink, LogId};
 use crate::store::walk::SCAN_BYTES;
 use crate::store::{LogBounds, LogReader, LogStore, StoreError};
 
-/// The jump in the log, if only blank entries follow it.
+/// The log's last entry that is not blank, if that entry is a jump.
 pub(super) fn last_jump(
     bounds: LogBounds,
     reader: &mut dyn LogReader,
@@ -24,7 +28,8 @@ pub(super) fn last_jump(
     Ok(None)
 }
 
-/// The bounds of a log that continues `snapshot`, without an open jump and the entries after it.
+/// Returns `bounds` without an open jump and the entries after it. `snapshot` is the last entry of
+/// the snapshot that the log continues; a jump that the snapshot covers is not open.
 pub(super) fn before_open_jump(
     mut bounds: LogBounds,
     reader: &mut dyn LogReader,
@@ -32,7 +37,8 @@ pub(super) fn before_open_jump(
 ) -> Result<LogBounds, StoreError> {
     let is_open = |jump: &Entry| snapshot.is_none_or(|last| last.index < jump.index());
     if let Some(jump) = last_jump(bounds, reader)?.filter(is_open) {
-        // A restore has one term, and the jump is not its first entry.
+        // The entry before the jump has the jump's term: all entries of a restore have the same
+        // term, and the jump is never the first of them.
         bounds.last.id = LogId::new(jump.term(), jump.index().previous());
         bounds.last.checksum = jump.previous_checksum();
     }

@@ -110,7 +110,7 @@ fn plan_of(found: Found, membership: Option<Membership>) -> Result<RecoveryPlan,
     Ok(plan.with_new_disks([]))
 }
 
-/// The node of these stores and nobody else.
+/// A membership whose only member is the node of these stores.
 fn alone(found: &Found) -> Result<Membership, RecoverError> {
     let node = found.identity.node;
     let member = found.membership.members().get(&node);
@@ -139,7 +139,8 @@ impl RecoveryPlan {
         let lost = lost.map(|(id, member)| (*id, member.address.clone()));
         self.lost = lost.collect();
         self.lost_can_decide = can_decide(old, |voter| !is_kept(voter));
-        // After an earlier recovery, a membership from before it gives nobody a vote.
+        // If the log ends before the membership entry of an earlier recovery, its membership is
+        // obsolete, and those voters cannot elect a leader.
         let is_in_force = self.found.last.id.term >= self.found.identity.epoch.first_term();
         self.kept_can_decide = is_in_force && can_decide(old, is_kept);
         self
@@ -172,7 +173,8 @@ impl RecoveryPlan {
     }
 }
 
-/// Whether these voters are a majority. In a joint membership they must be one of each half.
+/// Whether the voters that `is_there` selects form a quorum. A joint membership needs a majority of
+/// both the old and the new voters.
 fn can_decide(membership: &Membership, is_there: impl Fn(NodeId) -> bool) -> bool {
     let halves = [membership.voters(), membership.outgoing()];
     halves.into_iter().all(|half| {

@@ -45,7 +45,8 @@ impl RecoveryPlan {
         writeln!(f, "  membership       {membership} (entry {at})")
     }
 
-    /// The nodes that must stay off, and those that need no recovery.
+    /// Writes the voters whose data is given up. Warns if they form a quorum, or if the remaining
+    /// voters do, so that no recovery is needed.
     fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = self.found.identity.node;
         writeln!(f, "voters given up")?;

@@ -1,5 +1,8 @@
 //! Reads what is still intact in one node's directory, whose store may be corrupt, as input for a
-//! joined log.
+//! `JoinedLog`.
+//!
+//! A *rebuild* replaces a corrupt store with a new one, and *sets aside* the old files in a
+//! subdirectory such as `damaged-1`. Those files may still hold intact entries.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,8 @@ pub struct Remains {
     pub(super) records: Records,
     pub(super) is_corrupt: bool,
     pub(super) snapshots: Snapshots,
-    /// The incarnations that a rebuild has ended, while the store has not got its data back.
+    /// The node's incarnations from before a rebuild. `None` unless the store was rebuilt, and has
+    /// not got its data back yet.
     lost: Option<FormerIncarnations>,
 }
 
@@ -167,7 +171,8 @@ impl Remains {
             return Err(StoreError::misuse(place(&directory), detail));
         }
         let mut records = Records::scan(&directory)?;
-        // The watermark may be lost, too. It only adds to the list of missing entries.
+        // The watermark file records how far the log had been written. It may be lost too, which
+        // does no harm: it only extends the list of missing entries.
         if let Ok(mark) = WatermarkRecord::read(&directory.join("floor"))
             && mark.last.id > records.bounds.last.id
         {
@@ -199,8 +204,8 @@ impl Remains {
     }
 
     /// Whether `earlier`, which was [set aside](Self::set_aside) here, may have the data that this
-    /// replica has lost. A host also keeps the stores of rebuilds that are long repaired, and those
-    /// may have a destroyed group with the same id.
+    /// replica has lost. A host also keeps the stores that much older rebuilds have set aside, and
+    /// those may hold a destroyed group with the same ID.
     pub fn replaces(&self, earlier: &Self) -> bool {
         let (Some(own), Some(found)) = (self.identity(), earlier.identity()) else {
             return true;
@@ -213,7 +218,8 @@ impl Remains {
         own.incarnation == found.incarnation || self.lost.as_ref().is_some_and(was_lost)
     }
 
-    /// The directory, if its files may have further entries of the group.
+    /// The directory, if it holds a host's corrupt store. Its raw files may then have further
+    /// entries of the group (see `strays`).
     pub(super) fn with_strays(&self) -> Option<PathBuf> {
         (self.is_corrupt && self.snapshots.is_of_host()).then(|| self.directory.clone())
     }
@@ -249,8 +255,8 @@ impl Remains {
     }
 }
 
-/// The snapshots of a lone node. A rebuild moves those that it does not keep right beside the
-/// database.
+/// The snapshots of a lone node. They are in `snapshots/`, except in a directory that a rebuild has
+/// set aside, where they lie next to the database.
 fn snapshots_in(directory: &Path) -> Snapshots {
     let usual = directory.join("snapshots");
     Snapshots::of_files(match usual.exists() {
@@ -259,7 +265,7 @@ fn snapshots_in(directory: &Path) -> Snapshots {
     })
 }
 
-/// Stores that consist of these parts.
+/// Presents a salvaged log, identity, hard state and snapshots as read-only stores.
 pub(super) fn view(
     chain: Chain,
     identity: Option<Identity>,

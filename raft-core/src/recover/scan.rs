@@ -27,7 +27,7 @@ use crate::store::{LogBounds, StableRecord, StoreError};
 pub(super) struct Records {
     /// In no order. Several may have the same index.
     pub(super) entries: Vec<Entry>,
-    /// The furthest purge, and the last entry with the greatest term.
+    /// The latest purge point that was found, and the greatest last entry by term and index.
     pub(super) bounds: LogBounds,
     pub(super) identity: Option<Identity>,
     pub(super) hard_state: Option<HardState>,
@@ -35,8 +35,9 @@ pub(super) struct Records {
 
 /// The name of every store's database begins with this.
 const DATABASE_PREFIX: &str = "raft.";
+/// The size of the stored record of a log's bounds.
 const BOUNDS_BYTES: usize = 44;
-/// More than the records of an identity and of a vote have.
+/// An upper bound on the size of a stored `Identity` or `HardState`.
 const STABLE_BYTES_MAX: usize = 96;
 const SECTOR_BYTES: usize = 4096;
 
@@ -52,8 +53,8 @@ impl Records {
         search(bytes, |rest| self.take(rest));
     }
 
-    /// Takes the record at the beginning of `bytes`, if there is an intact one. Returns the number
-    /// of bytes to skip.
+    /// Collects the record at the beginning of `bytes`, if there is an intact one. Returns the
+    /// number of bytes to skip, or `None` to advance by one byte.
     fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         if let Some((entry, length)) = entry_at(bytes) {
             self.entries.push(entry);
@@ -133,11 +134,12 @@ pub fn read_what_is_left(path: &Path) -> Result<Vec<u8>, StoreError> {
     }
 }
 
-/// Calls `take` with the bytes from each position on. It returns the length of the record there,
-/// which is skipped.
+/// Calls `take` at each offset of `bytes`, with the bytes from there on. If `take` returns the
+/// length of a record, the search continues after that record.
 pub(super) fn search(mut bytes: &[u8], mut take: impl FnMut(&[u8]) -> Option<usize>) {
     while !bytes.is_empty() {
-        // No record begins with more than 27 zeros.
+        // Skip long runs of zeros quickly. No record begins with more than 27 zeros, so stopping 32
+        // bytes before the end of these 128 misses none.
         let is_blank = bytes.starts_with(&[0; 128]);
         let length = if is_blank { Some(96) } else { take(bytes) };
         bytes = bytes.get(length.unwrap_or(1)..).unwrap_or_default();
@@ -167,7 +169,8 @@ pub(super) fn entry_at(bytes: &[u8]) -> Option<(Entry, usize)> {
 fn bounds_at(bytes: &[u8]) -> Option<LogBounds> {
     let sealed = bytes.get(..BOUNDS_BYTES)?;
     let number = |at: usize| Some(u64::from_le_bytes(*sealed.get(at..)?.first_chunk()?));
-    // The purged and the last index, then their terms. Few other bytes look like these.
+    // A cheap filter before decoding: the purged index must not exceed the last index, and likewise
+    // their terms. Few other byte sequences pass it.
     let is_range =
         |from, to| Some(number(from)? <= number(to)? && (1..1 << 56).contains(&number(to)?));
     if !is_range(0, 20)? || !is_range(8, 28)? {

@@ -11,8 +11,8 @@ use crate::store::{ReadOnlySnapshots, SnapshotStore, StoreError};
 pub(super) struct Snapshots {
     /// The directory of a lone node's snapshot files, or the directory of a host.
     pub(super) directory: PathBuf,
-    /// For a host, whose store alone finds a group's snapshots. It is only read, so a panic leaves
-    /// it as it was.
+    /// The group's snapshot store on a host, where only the host's store knows the location of the
+    /// snapshots. `None` for a lone node. It is only read, so it is unwind safe.
     hosted: AssertUnwindSafe<Option<Arc<dyn SnapshotStore>>>,
 }
 

@@ -1,9 +1,9 @@
 //! Salvages a group's entries from the corrupt parts of a host's store, which holds the entries of
 //! many groups.
 //!
-//! An entry does not name its group, and the frame or page that did cannot be trusted. So such a
-//! *stray* entry counts only if the checksum chain connects it to an entry that is known to be the
-//! group's.
+//! An entry does not name its group. The frame or page around it did, but is corrupt. Such an entry
+//! of unknown group is a *stray*. It is used only if the checksum chain connects it to an entry
+//! that is known to be the group's.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,8 +38,8 @@ pub(super) fn extend_end(records: &mut Records, directory: &Path) -> Result<(), 
     })
 }
 
-/// Fills the gaps of `chain` with the strays in `directories`. Holds those of all groups in memory
-/// whose index is in a gap.
+/// Fills the gaps of `chain` with the strays in `directories`. Every stray whose index is in a gap
+/// is held in memory, whatever its group.
 pub(super) fn fill_gaps(chain: &mut Chain, directories: &[PathBuf]) -> Result<(), StoreError> {
     let gaps = chain.gaps();
     if gaps.is_empty() {
@@ -59,8 +59,8 @@ pub(super) fn fill_gaps(chain: &mut Chain, directories: &[PathBuf]) -> Result<()
 #[derive(Default)]
 struct Strays(BTreeMap<(LogIndex, u32), Stray>);
 
-/// An entry with an intact [header](crate::entry), which carries the chain across a corrupt
-/// payload.
+/// An entry with an intact [header](crate::entry). The header alone continues the checksum chain,
+/// even if the payload is corrupt.
 struct Stray {
     link: ChainLink,
     previous_checksum: u32,
@@ -84,7 +84,8 @@ impl Strays {
         });
     }
 
-    /// Fills a gap from its end, and what remains of it from its beginning.
+    /// Fills a gap by following the checksum chain backwards from the entry after it, and then
+    /// forwards from the entry before it.
     fn fill(&self, chain: &mut Chain, mut gap: Range<LogIndex>) {
         let before = chain.entries.get(&gap.start.previous());
         let mut before = before.map_or(chain.bounds.purged, Entry::link);
@@ -104,7 +105,8 @@ impl Strays {
         if !is_distinct(chain.bounds.purged, earlier) {
             return;
         }
-        // The last index stays empty: no stray there fits both of its neighbours.
+        // Leave the last index of the gap empty: the backward pass has shown that no stray there
+        // links to both of its neighbours.
         while gap.start.next() < gap.end
             && let Some(stray) = self.after(before)
         {
@@ -157,8 +159,8 @@ impl Stray {
     }
 }
 
-/// Whether only this group's entries can continue the log. Groups with the same members may have
-/// the same entries, until one records the random bootstrap ID.
+/// Whether a stray that continues this log must belong to this group. Groups with the same members
+/// may begin with identical entries, until an entry records the group's random bootstrap ID.
 fn is_distinct<'a>(purged: ChainLink, entries: impl IntoIterator<Item = &'a Entry>) -> bool {
     let has_bootstrap_id = |entry: &Entry| match entry.payload() {
         Payload::Membership { membership, .. } => membership.founding().is_some(),
@@ -167,6 +169,7 @@ fn is_distinct<'a>(purged: ChainLink, entries: impl IntoIterator<Item = &'a Entr
     purged.id.index > LogIndex::FIRST || entries.into_iter().any(has_bootstrap_id)
 }
 
+/// This and the following constants are byte offsets in an entry's header.
 const INDEX_AT: usize = 8;
 const TERM_AT: usize = 16;
 const PREVIOUS_AT: usize = 40;

@@ -38,9 +38,9 @@ pub struct Found {
     pub committed: LogIndex,
     /// The last purged entry. The log begins after it.
     pub purged: ChainLink,
-    /// The last entry, or that of the snapshot if the log ends before it. The jump of a restore
-    /// that this node has not applied does not count, nor do the entries after it: a recovery
-    /// removes them.
+    /// The last entry, or that of the snapshot if the log ends before it. If the restore of a
+    /// backup ends with an entry that skips the log ahead (a *jump*), and this node has not applied
+    /// it, then that entry and the later ones do not count: a recovery removes them.
     pub last: ChainLink,
     /// The group's time at the last entry.
     pub time: ClusterTime,

@@ -1,5 +1,6 @@
-//! The way out if a restore has stopped every member, because their state machines cannot load the
-//! backup. It takes a stopped member back to the state before that restore.
+//! Undoes the restore of a backup, offline. It is the remedy if the restore has stopped every
+//! member, because their state machines cannot load the backup. It takes a stopped member back to
+//! its data from before that restore.
 
 use super::error::RecoverError;
 use super::open_jump::last_jump;
@@ -10,13 +11,14 @@ use crate::store::{MigrationMarker, ProtectiveStop, StableRecord as _, Stores};
 
 /// Removes the entry `end`, which has ended a restore, all later entries, and the snapshot that the
 /// backup has become. Returns the number of removed entries, which is zero if the member has not
-/// received that entry. After a jump, `end` is the index of that snapshot, as in the member's
-/// error.
+/// received that entry. If the restore has made the log skip ahead to a later index (a *jump*),
+/// `end` is the index of that snapshot, as in the member's error.
 ///
 /// Use this only if the restore has stopped **every** member, so that none has applied or
 /// acknowledged a later command. Call it on all members before any starts again. To enforce that
-/// order it records a [`ProtectiveStop`]: [settle](ProtectiveStop::settle) those last. The changes
-/// are durable on return, and the call can be repeated after a crash.
+/// order it records a [`ProtectiveStop`]: [settle](ProtectiveStop::settle) those stops only after
+/// all members are done. The changes are durable on return, and the call can be repeated after a
+/// crash.
 ///
 /// # Errors
 /// [`RecoverError::NotUndone`], and nothing has changed; or [`RecoverError::Store`].
@@ -45,7 +47,8 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
     let reason = format!("the restore of entry {end} was undone, which every member needs first");
     ProtectiveStop::new(reason).save(stores.stable.as_mut())?;
 
-    // The snapshot goes first: without the entry, a start would discard the log in favour of it.
+    // Remove the snapshot first. If a crash left the snapshot without its entry, the next start
+    // would discard the log in favour of the snapshot.
     for meta in snapshots.iter().filter(|meta| meta.id().index == end) {
         stores.snapshots.remove_snapshot(meta)?;
     }
