@@ -62,20 +62,24 @@ pub struct StateDirectory(Arc<OpenDirectory>);
 #[derive(Debug)]
 struct OpenDirectory {
     path: PathBuf,
+    /// Tells from a file's name whether the database never changes that file.
     is_immutable: fn(&str) -> bool,
+    /// The directory of the active database.
     current: Mutex<PathBuf>,
+    /// The numbers of the checkpoints that are in use, and so must not be removed.
     holds: Mutex<Vec<Weak<u64>>>,
-    /// The immutable files of the latest checkpoint, so that the next one reads only new files.
+    /// The cached digests of the latest checkpoint's immutable files, so that the next checkpoint
+    /// reads only new files.
     known: Mutex<BTreeMap<FileStamp, FileDigest>>,
     /// Set if a reader has found a corrupt file. The cached digests in `known` are then discarded.
     doubt: Arc<AtomicBool>,
-    /// The number of the latest receiver. Only that one may use `incoming`.
+    /// The serial number of the latest incoming transfer. Only that transfer may use the directory
+    /// `incoming`.
     receiver: Mutex<u64>,
     _lock: DirectoryLock,
 }
 
-/// Tells an immutable file from other files without reading it: time of its last change, name, size
-/// and inode.
+/// Identifies an immutable file without reading it: modification time, name, size and inode.
 type FileStamp = (SystemTime, String, u64, u64);
 
 /// A point-in-time state that consists of files. Return it from `snapshot` as a
@@ -173,8 +177,8 @@ impl StateDirectory {
         Ok(NewState { home, directory })
     }
 
-    /// Makes a database from the files of a stored checkpoint, if that has this manifest and is
-    /// intact.
+    /// Makes a database from the files of the stored checkpoint `number`. Fails unless that
+    /// checkpoint has the manifest `wanted` and is intact.
     fn adopt(&self, number: u64, wanted: &Manifest) -> io::Result<Temporary> {
         let (manifest, files, _hold) = self.load(number)?;
         if manifest.encoded != wanted.encoded {
@@ -212,7 +216,7 @@ impl StateDirectory {
         Temporary::create(self.0.path.join(format!("{STATE}{:016x}", entropy())))
     }
 
-    /// An empty checkpoint, without its directory of files.
+    /// Creates the directory of a new checkpoint. Its subdirectory `files` is not created yet.
     pub(super) fn begin_checkpoint(&self) -> io::Result<Checkpoint> {
         let hold = self.hold(entropy().max(1));
         Ok(Checkpoint {
@@ -222,7 +226,8 @@ impl StateDirectory {
         })
     }
 
-    /// Opens a stored checkpoint: its manifest, and the directory of its files.
+    /// Opens a stored checkpoint. Returns its manifest, the directory of its files, and a `Hold`
+    /// that keeps it from being removed.
     pub(super) fn load(&self, number: u64) -> io::Result<(Manifest, PathBuf, Hold)> {
         let (hold, directory) = (self.hold(number), self.path_of(number));
         let path = directory.join(MANIFEST);
@@ -236,7 +241,8 @@ impl StateDirectory {
         Ok((manifest, directory.join(FILES), hold))
     }
 
-    /// Removes the checkpoints that are neither in use nor among those that `named` returns.
+    /// Removes the checkpoints that are not in use, and that no snapshot refers to. `named` returns
+    /// the numbers of those that snapshots refer to.
     pub(super) fn sweep(
         &self,
         named: impl FnOnce() -> Result<BTreeSet<u64>, StoreError>,
@@ -245,8 +251,8 @@ impl StateDirectory {
         if needless.is_empty() {
             return Ok(());
         }
-        // A checkpoint is held until a snapshot names it. So check the holds first, or one could be
-        // missed in both.
+        // A new checkpoint has a `Hold` until a snapshot refers to it. So read the holds before
+        // calling `named`. In the other order, a checkpoint could be missed in both lists.
         let holds = self.0.holds.lock();
         let held: Vec<u64> = holds
             .iter()
@@ -255,7 +261,7 @@ impl StateDirectory {
         let named = named().map_err(io::Error::other)?;
         needless.retain(|number| !held.contains(number) && !named.contains(number));
         for number in &needless {
-            // From here on nobody can open it.
+            // Without its manifest, the checkpoint cannot be opened after the lock is released.
             let _ = fs::remove_file(self.path_of(*number).join(MANIFEST));
         }
         drop(holds);
@@ -285,7 +291,7 @@ impl StateDirectory {
         self.0.path.join(format!("{CHECKPOINT}{number:016x}"))
     }
 
-    /// Reads a file for its digest, unless that is known.
+    /// Returns a file's digest from the cache, or else reads the file to compute it.
     fn digest(&self, path: &Path, stamp: &FileStamp) -> io::Result<FileDigest> {
         if self.0.doubt.swap(false, Ordering::Relaxed) {
             self.0.known.lock().clear();
@@ -294,8 +300,8 @@ impl StateDirectory {
         known.map_or_else(|| Ok(Digester::of_file(path)?.digest()), Ok)
     }
 
-    /// The digests that the stored checkpoints have for their immutable files. Unlike the known
-    /// ones, they survive a restart.
+    /// The digests that the manifests of stored checkpoints record for their immutable files.
+    /// Unlike the cache `known`, they survive a restart.
     fn recorded_digests(&self) -> io::Result<BTreeMap<FileStamp, FileDigest>> {
         let mut recorded = BTreeMap::new();
         // An unfinished or unreadable checkpoint proves nothing about the database.
@@ -358,8 +364,8 @@ impl Checkpoint {
         Ok(bytes)
     }
 
-    /// Lists the files. Old immutable files come first, because a member that lags has those, and
-    /// then skips them in one piece.
+    /// Builds the manifest. The oldest immutable files come first, because a lagging member is
+    /// likely to have those, and can then skip them all at once.
     pub(super) fn describe(&self) -> io::Result<Manifest> {
         let files = self.files();
         let stamps = names(&files)?.into_iter().map(|name| stamp(&files, &name));
@@ -371,7 +377,7 @@ impl Checkpoint {
         let listed = stamps.iter().map(|stamp @ (_, name, ..)| {
             let digest = self.home.digest(&files.join(name), stamp)?;
             if recorded.get(stamp).is_some_and(|known| *known != digest) {
-                // It is a hard link, so the database has the same bytes.
+                // The file is a hard link, so the database's own file is corrupt too.
                 let detail = format!(
                     "{} has changed since an earlier checkpoint",
                     self.home.current().join(name).display()
@@ -388,8 +394,8 @@ impl Checkpoint {
         Manifest::new(listed.collect::<io::Result<_>>()?)
     }
 
-    /// Makes the checkpoint durable, and [keeps](Self::keep) it. The digests in `manifest` must be
-    /// verified.
+    /// Fsyncs the checkpoint's files, caches their digests, and [keeps](Self::keep) the checkpoint.
+    /// The digests in `manifest` must be verified already.
     pub(super) fn seal(self, manifest: &Manifest) -> io::Result<Hold> {
         let (files, mut known) = (self.files(), BTreeMap::new());
         for Listed { name, digest } in &manifest.files {
@@ -402,8 +408,8 @@ impl Checkpoint {
         self.keep(manifest)
     }
 
-    /// Makes the manifest and the names of the files durable. The next sweep removes the
-    /// checkpoint, unless a snapshot names it before the returned hold is dropped.
+    /// Writes the manifest, and fsyncs it and the directories. The next `sweep` removes the
+    /// checkpoint, unless a snapshot refers to it before the returned `Hold` is dropped.
     pub(super) fn keep(mut self, manifest: &Manifest) -> io::Result<Hold> {
         let path = self.directory.path.join(MANIFEST);
         fs::write(&path, &manifest.encoded).map_err(at(&path))?;
@@ -449,7 +455,8 @@ impl NewState {
     }
 }
 
-/// The name of the database among `states`. Creates the first one in a new directory.
+/// Reads the file `active`, and returns the name of the active database, which must be one of
+/// `states`. In a new directory, creates the first database directory.
 fn read_active(directory: &Path, states: &[String]) -> io::Result<String> {
     let path = directory.join(ACTIVE);
     let text = match fs::read(&path) {
@@ -465,7 +472,7 @@ fn read_active(directory: &Path, states: &[String]) -> io::Result<String> {
 
     match text.trim_end().split_once(' ') {
         Some((FORMAT, name)) if states.iter().any(|state| state == name) => {
-            // A killed process may have left the rename undone on the disk.
+            // A killed process may have renamed `active` without making the rename durable.
             sync_directory(directory)?;
             Ok(name.to_owned())
         }

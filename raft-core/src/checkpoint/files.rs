@@ -10,8 +10,8 @@ use crate::snapshot::ContentDigest;
 use crate::store::StoreError;
 
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
-/// The files of a spool are synced after this many bytes, so that no single fsync holds up the
-/// log's for long.
+/// The files of a backup that is being restored (see `spool`) are fsynced after this many bytes, so
+/// that no large fsync delays those of the log.
 pub(super) const SYNC_BYTES: u64 = 16 << 20;
 
 /// Identifies the content of a file. A CRC alone is too short to decide that a member has a file
@@ -124,7 +124,7 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives a file a second name, or copies it if the file system has no hard links.
+/// Makes a hard link, or copies the file if the file system has no hard links.
 pub(super) fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),

@@ -1,9 +1,12 @@
 //! Receives a checkpoint without transferring the files that this node already has. They are
 //! collected in the directory `incoming`.
 //!
-//! A file is named by its hash and size there. So whatever arrived in an earlier attempt serves any
-//! later checkpoint that has the same file, also from a different leader or after a restart.
-//! Nothing is trusted without its hash.
+//! There, a file is named by its hash and size. So whatever arrived in an earlier attempt can be
+//! reused for any later checkpoint that has the same file, even from a different leader or after a
+//! restart. Every file is verified against its hash.
+//!
+//! The sender sees the checkpoint as one *stream*: a head (such as the session table), the
+//! manifest, and then the bytes of each file.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -20,31 +23,34 @@ use crate::id::LogIndex;
 use crate::snapshot::ContentDigest;
 use crate::store::support::paced_file::PacedFile;
 
-/// The file with the index of the snapshot that was received last.
+/// The name of the file that records the log index of the snapshot that was received last.
 const INDEX: &str = "index";
 
-/// The files of one checkpoint that is being received. A later one takes over, and this one fails
-/// from then on.
+/// The transfer of one checkpoint. Once a later transfer has begun, every call on this one fails.
 pub(super) struct Incoming {
     home: StateDirectory,
+    /// This transfer's serial number, to detect that a later one has begun.
     number: u64,
     manifest: Manifest,
     /// The number of complete files.
     done: usize,
-    /// The stream through those files.
+    /// The digest of the stream up to the end of the complete files.
     before: ContentDigest,
-    /// The next file. `None` after the last one.
+    /// The file that is being received. `None` after the last one.
     next: Option<Arriving>,
 }
 
+/// One file that is being received.
 struct Arriving {
     listed: Listed,
     path: PathBuf,
-    /// The bytes on the disk.
+    /// The digest of the bytes of this file that are on the disk already.
     held: Digester,
-    /// The number of its bytes that the stream has passed.
+    /// The stream's position within this file. It is behind `held` while the sender repeats bytes
+    /// that are on the disk already.
     passed: u64,
-    /// Open once a byte is written, so a file of the database is never opened for writing.
+    /// Opened only when the first new byte arrives, so that a hard link to a file of the database
+    /// is never opened for writing.
     file: Option<PacedFile>,
 }
 
@@ -95,8 +101,8 @@ impl Incoming {
         })
     }
 
-    /// Passes the bytes of the next file that are here already. Returns the digest of the stream
-    /// through them.
+    /// Skips the bytes of the current file that are on the disk already. Returns the digest of the
+    /// stream up to the new position, or `None` if there is nothing to skip.
     pub(super) fn skip(&mut self) -> io::Result<Option<ContentDigest>> {
         self.in_turn(|incoming| {
             let next = incoming.next.as_mut();
@@ -133,8 +139,8 @@ impl Incoming {
         }
     }
 
-    /// Removes the files of a snapshot that the node no longer needs, because it has applied
-    /// `applied`.
+    /// Removes the partly received files if their snapshot is obsolete, because the node has
+    /// applied the log through `applied`.
     pub(super) fn remove_if_overtaken(home: &StateDirectory, applied: LogIndex) {
         let (mut latest, directory) = (home.receiver(), home.incoming());
         let index = fs::read_to_string(directory.join(INDEX)).ok();
@@ -144,6 +150,7 @@ impl Incoming {
         }
     }
 
+    /// Runs `work` with the directory `incoming` locked. Fails if a later transfer has begun.
     fn in_turn<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let home = self.home.clone();
         let latest = home.receiver();
@@ -153,8 +160,8 @@ impl Incoming {
         }
     }
 
-    /// Verifies the file that the stream has passed, if any, and continues with the next one that
-    /// has bytes.
+    /// If the current file is complete, verifies it and moves on to the next file that is not
+    /// empty.
     fn settle(&mut self) -> io::Result<()> {
         while let Some(next) = &self.next
             && next.passed == next.listed.digest.content.size
@@ -174,6 +181,7 @@ impl Incoming {
         Ok(())
     }
 
+    /// Makes the first incomplete file of the manifest the current one.
     fn enter(&mut self) -> io::Result<()> {
         let listed = self.manifest.files.get(self.done);
         let next = listed.map(|listed| Arriving::find(&self.home, listed));
@@ -193,7 +201,7 @@ impl Arriving {
         let mut held = Digester::of_file(&path).ok();
 
         if !held.as_ref().is_some_and(is_whole) && home.is_immutable(&listed.name) {
-            // The link comes first, because the database may remove its file at any time.
+            // Link the file before hashing it, because the database may remove it at any time.
             let (own, link) = (
                 home.current().join(&listed.name),
                 path.with_extension("own"),
@@ -208,7 +216,7 @@ impl Arriving {
             remove_file(&link)?;
         }
 
-        // Whether a partial file is correct shows only when it is complete.
+        // Keep a partial file: its hash can be checked only once it is complete.
         let held = match held.filter(|held| held.content.size < size || is_whole(held)) {
             Some(held) => held,
             None => {
@@ -250,8 +258,8 @@ impl Arriving {
     }
 }
 
-/// With the size in its name, a link to a file of the database is never taken for the beginning of
-/// a longer file.
+/// The name of a file in `incoming`. It includes the size, so that a link to a file of the database
+/// is never mistaken for the beginning of a longer file.
 fn name_of(file: &Listed) -> String {
     format!("{:032x}-{}", file.digest.hash, file.digest.content.size)
 }

@@ -18,7 +18,8 @@ use crate::snapshot::ContentDigest;
 
 const MAGIC: [u8; 8] = *b"raftckpt";
 const VERSION: u32 = 1;
-/// The bytes through the size of the stream.
+/// The size of the magic number, the version and the stream's size, which together identify a
+/// manifest.
 pub(super) const SIGNATURE_BYTES: usize = MAGIC.len() + 4 + 8;
 const PREFIX_BYTES: usize = SIGNATURE_BYTES + 4;
 const CHECK_BYTES: usize = 4;
@@ -102,7 +103,7 @@ impl Manifest {
             return Err(invalid(format!("its list claims {length} bytes")));
         }
 
-        // The claimed length reserves no memory.
+        // Grow the buffer as bytes arrive, so that a corrupt length cannot allocate much memory.
         let (mut rest, wanted) = (Vec::new(), length + CHECK_BYTES);
         if from.take(wanted as u64).read_to_end(&mut rest)? < wanted {
             return Err(ErrorKind::UnexpectedEof.into());
@@ -117,13 +118,13 @@ impl Manifest {
         }
     }
 
-    /// The digest of the whole stream, if it comes after these bytes.
+    /// The digest of `head` followed by the checkpoint's whole stream.
     pub(super) fn digest_after(&self, head: &[u8]) -> ContentDigest {
         let files = self.files.iter().map(|file| file.digest.content);
         files.fold(self.digest_before_files(head), joined)
     }
 
-    /// The files, each with the offset of its end in a stream that begins with these bytes.
+    /// The files, each with the offset of its end in a stream that begins with `head`.
     pub(super) fn ends_after(self, head: &[u8]) -> Vec<(Listed, u64)> {
         let mut end = (head.len() + self.encoded.len()) as u64;
         let files = self.files.into_iter().map(|file| {

@@ -33,8 +33,8 @@
 //!   1 GiB.
 //! - A checkpoint has no subdirectories. Its manifest has at most 16 MiB: 29 bytes and the name for
 //!   each file.
-//! - A retained checkpoint keeps files that the database has deleted since. With placeholders, it
-//!   is soon replaced.
+//! - A retained checkpoint keeps files that the database has deleted since. If the node uses
+//!   placeholders (snapshots that record only a log position), it is soon replaced.
 //! - Without hard links, files are copied. If the session table has more than 64 MiB, the receiver
 //!   stores the checkpoint as an ordinary snapshot.
 //! - `disk_reserve` watches the node's data directory, so keep the state directory on the same file

@@ -16,7 +16,8 @@ use crate::store::error::is_unreadable;
 /// Keeps the stored checkpoint with this number from being removed.
 pub(crate) type Hold = Arc<u64>;
 
-/// The last bytes of a file are returned only if its checksum is right.
+/// Reads a checkpoint as one stream. The last bytes of a file are returned only if the file's
+/// checksum is right.
 pub(super) struct CheckpointReader {
     /// The bytes before the first file.
     start: Vec<u8>,
@@ -24,7 +25,7 @@ pub(super) struct CheckpointReader {
     /// The files, each with the offset of its end in the stream.
     files: Vec<(Listed, u64)>,
     offset: u64,
-    /// The file at `offset`, with the digest of its bytes before that.
+    /// The open file that contains `offset`, with the digest of its bytes before `offset`.
     open: Option<(File, ContentDigest)>,
     _hold: Hold,
     /// Set if a file has a wrong checksum, so that the directory discards its cached digests.
@@ -67,8 +68,8 @@ impl CheckpointReader {
         let (mut file, mut digest) = match self.open.take() {
             Some(open) => open,
             None => {
-                // The bytes that were skipped are read too, so that a wrong checksum is this file's
-                // fault.
+                // After a seek, read the skipped part of the file too, so that the file's own
+                // checksum can still be verified.
                 let file = File::open(&path).map_err(failed)?;
                 let before = &mut (&file).take(expected.size - left);
                 let before = Digester::copy(before, &mut io::sink()).map_err(failed)?;

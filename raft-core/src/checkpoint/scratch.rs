@@ -90,7 +90,8 @@ impl ScratchFile {
     }
 }
 
-/// The user may have named a directory that also holds other files.
+/// Whether a name is that of a scratch file's directory. The check is strict, because the user may
+/// keep other files in the same directory.
 fn is_scratch(name: &str) -> bool {
     name.strip_prefix(PREFIX)
         .is_some_and(|number| number.len() == 16 && u64::from_str_radix(number, 16).is_ok())

@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 
 use super::manifest::{Manifest, SIGNATURE_BYTES, begins_stream};
 
-/// The manifest must begin within this many bytes. After a longer session table, a checkpoint
-/// counts as a stream.
+/// The manifest must begin within this many bytes. If the session table before it is longer, the
+/// checkpoint is received as an ordinary snapshot.
 const HEAD_BYTES_MAX: usize = 64 << 20;
 
 /// The search for the manifest.
@@ -22,7 +22,9 @@ pub(crate) struct Search {
 
 /// The result of the search so far.
 pub(crate) enum Found<'a> {
+    /// More bytes are needed to decide.
     NotYet,
+    /// The snapshot is an ordinary one.
     Stream,
     Checkpoint {
         head: &'a [u8],

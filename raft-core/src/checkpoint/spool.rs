@@ -1,10 +1,12 @@
-//! Keeps the restore of a large backup from filling the log. While its chunks are applied, they are
-//! written into an unfinished checkpoint, a *spool*, so the log need not keep them.
+//! Keeps the restore of a large backup from filling the log. A backup is replicated as log entries,
+//! in chunks. While the chunks are applied, they are written into an unfinished checkpoint, a
+//! *spool*, so the log need not keep them.
 //!
-//! A spool is a `checkpoint-N` whose files grow, with one more file, `head`, for the bytes before
-//! the manifest. Every byte has a fixed place there. So a write can be repeated after a failure or
-//! a crash, and a placeholder that names the spool only has to say how many bytes are durable. The
-//! files are verified when they become the state.
+//! A spool is a directory `checkpoint-N` whose files grow, with one more file, `head`, for the
+//! bytes before the manifest. Every byte has a fixed place there, so a write can be repeated after
+//! a failure or a crash. To purge the log meanwhile, the node stores a placeholder snapshot (see
+//! `stub`), which only has to name the spool and say how many bytes are durable. The files are
+//! verified when they become the state machine's database.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -20,7 +22,8 @@ use crate::snapshot::ContentDigest;
 
 const HEAD: &str = "head";
 
-/// The files of a backup that is being restored. Only [`Spool::remove`] and a sweep remove them.
+/// The files of a backup that is being restored. Only [`Spool::remove`] and `StateDirectory::sweep`
+/// remove them.
 pub(crate) struct Spool {
     home: StateDirectory,
     pub(super) hold: Hold,
@@ -135,7 +138,8 @@ impl Spool {
     /// Reads a complete spool as the stream of its backup, and verifies each file.
     pub(crate) fn reader(&self) -> io::Result<Box<dyn Read + Send>> {
         let (manifest, files, hold) = self.home.load(*self.hold)?;
-        // A spool shares no file with the state, so its corruption raises no doubt about that.
+        // Use a separate corruption flag: a spool shares no file with the database, so its
+        // corruption must not discard the database's cached digests.
         let doubt = Arc::default();
         let reader = CheckpointReader::new(&self.head, manifest, files, hold, doubt);
         Ok(Box::new(reader))
@@ -148,7 +152,8 @@ impl Spool {
         mutable.map(|file| file.digest.content.size).sum()
     }
 
-    /// The number of the checkpoint. It is not swept while a clone exists.
+    /// A `Hold` with the spool's checkpoint number. `StateDirectory::sweep` does not remove the
+    /// spool while a clone of it exists.
     pub(crate) fn hold(&self) -> Hold {
         Hold::clone(&self.hold)
     }

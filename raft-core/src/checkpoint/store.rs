@@ -1,6 +1,11 @@
 //! Lets the node treat placeholders and checkpoints like ordinary snapshots, with any snapshot
 //! store. The store holds only a [stub](super::stub) for them, and [`NodeSnapshots`] wraps the
 //! store and resolves the stubs.
+//!
+//! A *placeholder* records only a log position, for a state machine that keeps its data durable
+//! itself. A *spool* collects the files of a backup that is being restored (see `spool`). The
+//! *head* of a snapshot is what precedes the state machine's bytes: the session table, if there is
+//! one.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,13 +28,13 @@ use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 const NO_DIRECTORY: &str = "it is a checkpoint in a StateDirectory, and the state machine has none: return the \
                             directory from StateMachine::state_directory";
 
-/// A snapshot of up to this size is always received.
+/// A snapshot of up to this size is received without a check of the free disk space.
 const UNCHECKED_BYTES: u64 = 1 << 20;
-/// The space for the log that a received snapshot must leave.
+/// The disk space that must stay free for the log after a snapshot is received.
 const MARGIN_BYTES: u64 = 8 << 20;
 
-/// A snapshot store in which a checkpoint opens as its stream. [`SnapshotStore::list`] has the size
-/// of each stub.
+/// A snapshot store that opens a checkpoint as one stream of bytes. [`SnapshotStore::list`] reports
+/// the size of each stub, not that of the stream.
 pub struct NodeSnapshots {
     store: Arc<dyn SnapshotStore>,
     directory: Option<StateDirectory>,
@@ -52,11 +57,12 @@ impl NodeSnapshots {
         self.is_state_on_disk.store(true, Ordering::Relaxed);
     }
 
-    /// Fails if a new member has no room for its first snapshot, of which it has `kept` bytes, and
-    /// for the state. It would acknowledge the snapshot, get a vote, and then stop.
+    /// Fails if a new member has no room for its first snapshot, of which it has received `kept`
+    /// bytes, and for the state machine's copy of the data. Otherwise it would acknowledge the
+    /// snapshot, become a voter, and then stop with a full disk.
     ///
-    /// The need of any other member is not known: it frees older snapshots, or has some files of a
-    /// checkpoint.
+    /// Other members are not checked, because the space that they need is unknown: they free older
+    /// snapshots, or already have some files of a checkpoint.
     fn check_room_for(&self, meta: &SnapshotMeta, kept: u64) -> Result<(), StoreError> {
         if meta.size <= UNCHECKED_BYTES || self.has_directory() {
             return Ok(());
@@ -83,13 +89,13 @@ impl NodeSnapshots {
         Ok(())
     }
 
-    /// Whether the snapshot has no state, because the state machine has that.
+    /// Whether the snapshot is a placeholder, whose data only the state machine has.
     pub(crate) fn is_placeholder(&self, meta: &SnapshotMeta) -> Result<bool, StoreError> {
         let stub = Stub::of(self.store.as_ref(), meta)?;
         Ok(matches!(stub, Some(Stub::Placeholder(_))))
     }
 
-    /// Whether the state machine is known to purge the log behind placeholders.
+    /// Whether a placeholder is in the store, or was stored since the start.
     pub(crate) fn uses_placeholders(&self) -> bool {
         let mut stored = self.store.list().unwrap_or_default().into_iter();
         self.has_stored_placeholder.load(Ordering::Relaxed)
@@ -101,7 +107,8 @@ impl NodeSnapshots {
         self.directory.is_some()
     }
 
-    /// The restore within which the snapshot ends, if it does.
+    /// If the snapshot is a placeholder that was taken while a backup was being restored, returns
+    /// the progress of that restore.
     pub(crate) fn spooled(&self, meta: &SnapshotMeta) -> Result<Option<Spooled>, StoreError> {
         match Stub::of(self.store.as_ref(), meta)? {
             Some(Stub::Placeholder(spooled)) => Ok(spooled),
@@ -168,7 +175,7 @@ impl NodeSnapshots {
         })
     }
 
-    /// The newest snapshot that reaches this index and is not a placeholder.
+    /// The newest snapshot that ends at `reaches` or later, and is not a placeholder.
     pub(crate) fn newest_whole(&self, reaches: LogIndex) -> Result<Option<LogId>, StoreError> {
         for meta in self.store.list()? {
             if meta.id().index >= reaches && !self.is_placeholder(&meta)? {
@@ -188,7 +195,8 @@ impl NodeSnapshots {
         Stub::Placeholder(spooled).store(self.store.as_ref(), header, head)
     }
 
-    /// Whether the checkpoint can stay where it is. Otherwise it has to be written as a stream.
+    /// Whether the checkpoint is in this node's state directory, so that it can stay there.
+    /// Otherwise it has to be written to the store as a stream.
     pub(crate) fn can_keep(&self, checkpoint: &Checkpoint) -> bool {
         let directory = self.directory.as_ref();
         directory.is_some_and(|directory| directory.is(checkpoint.home()))
@@ -227,8 +235,8 @@ impl NodeSnapshots {
         Ok(named)
     }
 
-    /// As [`SnapshotStore::retain`]. If the snapshot that ends at `spared` would go, it takes the
-    /// place of the oldest that would stay.
+    /// As [`SnapshotStore::retain`]. If that would remove the snapshot that ends at `spared`, it is
+    /// kept in place of the oldest one that would otherwise stay.
     pub(crate) fn retain_sparing(
         &self,
         keep: usize,
@@ -242,7 +250,8 @@ impl NodeSnapshots {
             let between = position.and_then(|end| listed.get(keep.max(2) - 1..end));
 
             for meta in between.unwrap_or_default() {
-                // A user's store need not have this method. It then keeps the newest snapshots.
+                // A custom store need not implement `remove_snapshot`. It then keeps just the
+                // newest snapshots.
                 if let Err(error) = self.store.remove_snapshot(meta) {
                     tracing::debug!(%error, "cannot keep an older snapshot for subscribers");
                     break;
@@ -349,6 +358,7 @@ struct Receiver {
     form: Form,
 }
 
+/// The kind of snapshot that is arriving, as far as its first bytes show.
 enum Form {
     Unknown(Search),
     Stream,
@@ -356,7 +366,7 @@ enum Form {
 }
 
 impl Receiver {
-    /// Takes the next bytes while the form is unknown, and decides it if they tell it.
+    /// Adds bytes to the search for a manifest, and sets `form` once the search has a result.
     fn search(&mut self, mut search: Search, bytes: &[u8]) -> io::Result<()> {
         match search.add(bytes) {
             Found::NotYet => self.form = Form::Unknown(search),
@@ -377,7 +387,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Ends the search, if there is one, as if it had found a stream.
+    /// Takes the unfinished search, if there is one, and sets `form` to `Stream`.
     fn take_search(&mut self) -> Option<Search> {
         match std::mem::replace(&mut self.form, Form::Stream) {
             Form::Unknown(search) => return Some(search),

@@ -1,14 +1,15 @@
-//! The format of a *stub*: a tiny snapshot that only says where the state really is, in the
-//! machine's database or in a checkpoint. A stub never leaves its node.
+//! The format of a *stub*: a tiny snapshot that only says where the data really is. It is either in
+//! a checkpoint, or in the state machine's own database, and then the stub is called a
+//! *placeholder*. A stub never leaves its node.
 //!
 //! ```text
 //! | "raftstub" | check (4) | version (4) | number of the checkpoint, or 0 for a placeholder (8) | head ... |
 //! ```
 //!
-//! A placeholder within a restore has version 2. Its number is that of the [spool](super::spool),
-//! and before the head come the term and the index of the restore's begin (8 each), and the size
-//! (8) and crc32c (4) of the whole backup and of the part in the spool. All other stubs have
-//! version 1.
+//! A placeholder that is taken while a backup is being restored has version 2. Its number is that
+//! of the [spool](super::spool), which collects the backup's files. Before the head come the term
+//! and the index of the restore's first entry (8 each), and the size (8) and crc32c (4) of the
+//! whole backup and of the part in the spool. All other stubs have version 1.
 //!
 //! The head is what precedes the machine's bytes in a whole snapshot: the session table, if there
 //! is one. The check is the crc32c of the snapshot's last entry, so a state that begins with the
@@ -32,16 +33,18 @@ const VERSION_WITHIN_RESTORE: u32 = 2;
 const PREFIX_BYTES: usize = MAGIC.len() + 4 + 4 + 8;
 const RESTORE_BYTES: usize = 2 * 8 + 2 * (8 + 4);
 
-/// Where the state of a snapshot is.
+/// Where the data of a snapshot is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stub {
-    /// The state machine has it, or a later one, durably.
+    /// The state machine durably holds the data as of this snapshot, or of a later entry. `Some` if
+    /// a backup was being restored at that point.
     Placeholder(Option<Spooled>),
-    /// It is the checkpoint with this number in the machine's directory.
+    /// The data is the checkpoint with this number in the state machine's directory.
     Checkpoint(u64),
 }
 
-/// The restore within which a placeholder ends. Its chunks so far are durable in a spool.
+/// The progress of a backup's restore at the point where a placeholder was taken. The chunks up to
+/// there are durable in the spool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Spooled {
     pub(crate) spool: Hold,
@@ -63,8 +66,8 @@ impl Stub {
             read.map_err(|error| store_error(meta, "read", error))
         });
 
-        // After any other error a stub must not pass for a state, and its checkpoint must not pass
-        // for unused.
+        // Only corruption yields `None`. Return any other error, or a stub could be mistaken for a
+        // full snapshot, and its checkpoint be removed as unused.
         match read {
             Ok(PREFIX_BYTES..) => {}
             Err(error) if !error.is_damage() => return Err(error),
