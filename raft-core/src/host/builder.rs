@@ -167,7 +167,7 @@ impl HostBuilder {
     }
 }
 
-/// Sets the machines of the groups with the internal label.
+/// Sets the factory for the state machines of internal groups, which store the cluster directory.
 pub fn with_internal_machines(
     mut builder: HostBuilder,
     machines: Box<dyn StateMachines>,

@@ -31,7 +31,8 @@ impl HostLayer {
         Self(host)
     }
 
-    /// As [`Host::node`], also for a hidden replica, and for a group with the internal label.
+    /// As [`Host::node`], also for a hidden replica, and for an internal group, which stores the
+    /// cluster directory.
     pub fn node(&self, group: GroupId) -> Option<Node> {
         self.0.any_node(group)
     }

@@ -1,6 +1,6 @@
 //! Group commit for a host: one fsync for each group would be too slow, so this stages the writes
-//! of all replicas, and makes them durable with one commit. It has no thread of its own, so the
-//! simulator can run it.
+//! of all replicas, and makes them durable with one *commit* of the store (which has nothing to do
+//! with Raft's commit index). It has no thread of its own, so the simulator can run it.
 
 mod share;
 
@@ -24,17 +24,19 @@ use crate::time::Timestamp;
 pub struct HostLog {
     /// `None` for a lone node, which fsyncs its own stores.
     store: Option<Box<dyn HostStore>>,
-    /// By the index of their keys.
+    /// The running replicas, by `ReplicaKey::index`.
     replicas: Vec<Option<Attached>>,
-    /// The replicas that have work, in the order of their turns.
+    /// The replicas that have work, in the order in which they are served.
     waiting: VecDeque<ReplicaKey>,
     /// The writes of the replica that is being served. All replicas share this buffer, so that an
     /// idle one needs none.
     batch: Vec<Write>,
+    /// Limits how many bytes of each replica one commit takes.
     share: Share,
+    /// The jobs that open a group's stores, or change its record in the catalog.
     catalog_jobs: VecDeque<LogJob>,
     log_bytes_max: u64,
-    /// The bytes that were written since the store was asked for its oldest groups.
+    /// The bytes written since the store's size was last checked with `HostStore::oldest_groups`.
     unchecked_bytes: u64,
     /// Whether a [`LogJob::CheckSpace`] waits for its report.
     owes_check: bool,
@@ -43,12 +45,15 @@ pub struct HostLog {
     has_failed: bool,
 }
 
+/// The stores and the waiting writes of one running replica.
 struct Attached {
     key: ReplicaKey,
     /// `None` after an error.
     writer: Option<LogWriter>,
     writes: ShortQueue<Box<Write>>,
+    /// Whether the replica is listed in `HostLog::waiting`.
     is_waiting: bool,
+    /// Whether the stores are closed after the last write.
     detaches: bool,
 }
 
@@ -56,8 +61,8 @@ struct Attached {
 /// votes.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 const CATALOG_JOBS_MAX: usize = 1_024;
-/// The store is asked for its oldest groups after this many written bytes, or after a sixteenth of
-/// its limit.
+/// The store's size is checked after this many written bytes, or after a sixteenth of its limit if
+/// that is less.
 const CHECK_BYTES: u64 = 16 << 20;
 
 impl HostLog {
@@ -168,7 +173,8 @@ impl HostLog {
         }
     }
 
-    /// Gives each waiting replica one turn. Those that get nothing are first in the next commit.
+    /// Stages a share of each waiting replica's writes, and returns the size of their entries.
+    /// Replicas for which there is no room come first in the next commit.
     fn stage_writes(&mut self, now: Timestamp, reports: &mut Vec<Report>) -> usize {
         let count = self.waiting.len();
         let mut total = 0;
@@ -287,8 +293,9 @@ impl Attached {
         Some(Report::Completed(self.key, Completion::Failed(reason)))
     }
 
-    /// Moves the writes whose entries all begin within `room` bytes to `batch`, and returns the
-    /// size of those entries. Splits the write that crosses this limit.
+    /// Moves waiting writes to `batch` until their entries reach `room` bytes, and returns the size
+    /// of those entries. The write that crosses this limit is split if it only appends, and taken
+    /// whole otherwise.
     fn take(&mut self, room: usize, batch: &mut Vec<Write>) -> usize {
         let mut bytes = 0;
         while let Some(write) = self.writes.front_mut() {
@@ -312,7 +319,8 @@ impl Attached {
         bytes
     }
 
-    /// Gives writes to the stores. After an error the stores are dropped, and later writes too.
+    /// Gives writes to the stores. If `is_staged`, the host's commit makes them durable; otherwise
+    /// they are fsynced here. After an error the stores are dropped, and so are all later writes.
     fn write(&mut self, writes: &[Write], is_staged: bool) -> Option<Completion> {
         if writes.is_empty() {
             return None;

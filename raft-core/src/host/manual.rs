@@ -103,7 +103,7 @@ impl ManualNode {
     }
 }
 
-/// The state that the handles of a replica share, without a meter of sessions.
+/// Builds the state that the handles of a replica share, with `session_meter` unset.
 pub(super) fn shared_of(
     key: ReplicaKey,
     replica: &Replica,

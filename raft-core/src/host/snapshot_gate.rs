@@ -156,7 +156,8 @@ impl SnapshotSink for GatedSink {
     }
 
     fn discard(self: Box<Self>) {
-        // After the close, the bytes may be those of a later replica.
+        // Does nothing once the gate is closed, because the partial snapshot on the disk may then
+        // belong to a later replica.
         let _ = self.end(SnapshotSink::discard);
     }
 }

@@ -184,8 +184,8 @@ pub struct GroupSummary {
     /// The index through which its state machine has applied the log. Zero unless it runs.
     pub applied: LogIndex,
     /// The size of its newest snapshot and of the entries that it has applied since, in bytes. That
-    /// is about what a new replica must receive, except that a placeholder does not count the
-    /// state. Zero unless it runs.
+    /// is about what a new replica must receive, except that a placeholder (a snapshot that records
+    /// only a position) does not count the state machine's data. Zero unless it runs.
     pub size_bytes: u64,
     /// On a leader: the members that do not answer, or that are catching up from the disk or by a
     /// snapshot.

@@ -73,14 +73,17 @@ pub struct LifecycleJob {
 
 pub(super) enum LifecycleStep {
     OpenMachine(GroupInfo),
-    /// Takes the place of `OpenMachine` while the state is repaired.
+    /// Takes the place of `OpenMachine` while the state machine's corrupt data is being repaired.
+    /// `stores` is the directory of the host's store, which the repair must not move.
     RepairMachine {
         info: GroupInfo,
         repair: Box<StateRepair>,
         stores: Option<PathBuf>,
     },
+    /// Loads the replica's stored snapshot and log. The last step of a start.
     Recover(Box<Opened>),
     DeleteMachine(GroupInfo),
+    /// Works on the copy that is kept of a deleted replica.
     Copy(Box<CopyJob>),
 }
 

@@ -36,7 +36,7 @@ use crate::transport::HostIdentity;
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) entries: Vec<(GroupId, Entry)>,
-    /// The groups that have a [`LOST_RECORD`].
+    /// The groups whose record was lost to corruption, and replaced by [`LOST_RECORD`].
     pub(super) lost: Vec<GroupId>,
     /// As [`HostStore::may_repair`].
     pub(super) may_repair: bool,
@@ -73,7 +73,8 @@ const VERSION: u8 = 2;
 pub(super) const PLACE: &str = "the host's catalog";
 
 impl Catalog {
-    /// Reads the catalog, and gives a record to each group that a lone node has written. Blocks.
+    /// Reads the catalog. A group whose data a lone node has written has no record yet, and gets
+    /// one. Blocks.
     ///
     /// # Errors
     /// [`StartError::WrongIdentity`] if any group belongs to a different node or cluster; nothing
@@ -123,6 +124,7 @@ impl Catalog {
     }
 }
 
+/// Makes the record for a group whose data a lone node has written.
 fn adopt(
     store: &mut dyn HostStore,
     group: GroupId,
@@ -152,9 +154,10 @@ fn replica(cluster: ClusterId, group: GroupId, node: NodeId) -> Box<Identity> {
 }
 
 impl Origin {
+    /// Whether a record with this origin needs version 2.
     fn is_extended(&self) -> bool {
-        // A build that knows only version 1 would open the cluster directory with the user's state
-        // machines.
+        // The internal group needs version 2, so that a build that knows only version 1 rejects it.
+        // Such a build would open the cluster directory with the user's state machines.
         self.flags() != 0 || self.label == INTERNAL_LABEL
     }
 

@@ -11,15 +11,15 @@ use crate::host::machines::is_valid_label;
 use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 
-/// What a replica is created from. The leader sends it in the notice `Create`. An initial member
-/// stores it again when it learns the bootstrap ID. If a flag is set, one byte of flags follows the
-/// encoded value.
+/// What a replica is created from. The leader sends it in the notice `Create`, which *invites* this
+/// host to the group. An initial member stores it again when it learns the bootstrap ID. If a flag
+/// is set, one byte of flags follows the encoded value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::host) struct Origin {
     pub(in crate::host) label: String,
     pub(in crate::host) epoch: RecoveryEpoch,
-    /// The entry of `membership`. Earlier memberships need not contain this node, so they never
-    /// delete the replica.
+    /// The log entry of `membership`. Earlier memberships need not contain this node, so they never
+    /// count as its removal.
     pub(in crate::host) since: LogId,
     /// A membership that contains this node. `None` if the replica was adopted from a lone node.
     pub(in crate::host) membership: Option<Arc<Membership>>,
@@ -100,7 +100,8 @@ impl Origin {
         let membership = self.membership.as_deref()?;
         let is_first = self.since == INITIAL && self.epoch == RecoveryEpoch::default();
         let is_initial = membership.is_founding() && membership.founding().is_none();
-        // Other voters would reject a second bootstrap.
+        // A sole voter may bootstrap only once. If there are other voters, no flag is needed,
+        // because they would reject a second bootstrap.
         let is_allowed =
             self.may_bootstrap_alone || membership.voters().iter().any(|voter| *voter != node);
         (is_first && is_initial && is_allowed).then_some(membership)

@@ -1,5 +1,6 @@
-//! Keeps a deleted replica from coming back. A member with outdated knowledge may still invite this
-//! host to the group, so the catalog keeps a [`Tombstone`], with the evidence for the deletion.
+//! Keeps a deleted replica from coming back. A member with outdated knowledge may still *invite*
+//! this host to the group (ask it to create a replica), so the catalog keeps a [`Tombstone`], with
+//! the evidence for the deletion.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,7 @@ use crate::membership::Membership;
 /// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Tombstone {
-    /// `None` if the group had not been bootstrapped.
+    /// The group's bootstrap ID. `None` if the group had not been bootstrapped.
     pub(crate) founding: Option<FoundingId>,
     pub(crate) epoch: RecoveryEpoch,
     pub(crate) cause: Cause,
@@ -36,7 +37,7 @@ pub(crate) enum Cause {
     DestroyedBy {
         node: NodeId,
         incarnation: Incarnation,
-        /// The entry of its latest membership.
+        /// The log entry of that replica's latest membership.
         membership_at: LogId,
     },
 }
@@ -60,9 +61,10 @@ impl Tombstone {
     /// Whether this destruction, which the host `holder` reports, applies to a replica whose latest
     /// membership is that of the entry `at`.
     ///
-    /// The reporting host is believed if that membership counts it as a voter. A deleted replica
-    /// never gets a vote. So a host with a vote has been a member since before the destruction,
-    /// whereas one that was removed and is being added again has none.
+    /// The reporting host is believed if that membership records an incarnation for it, which gives
+    /// it a vote. A deleted replica never gets a vote. So a host with a vote has been a member
+    /// since before the destruction, whereas one that was removed and is being added again has
+    /// none.
     pub(in crate::host) fn reaches(
         &self,
         holder: NodeId,
@@ -87,7 +89,8 @@ impl Tombstone {
         }
     }
 
-    /// Whether this is about the bootstrapped group `founding`, in this recovery epoch.
+    /// Whether this tombstone is about the group with the bootstrap ID `founding`, in this recovery
+    /// epoch.
     pub(in crate::host) fn is_of(
         &self,
         founding: Option<FoundingId>,
@@ -111,11 +114,12 @@ impl Tombstone {
         match self.cause {
             Cause::Removed(as_of) => is_different_group || is_later_than(as_of),
             Cause::Discarded => true,
-            // A replica that was destroyed before its bootstrap could not tell which group it
-            // belonged to.
+            // An invitation with a different bootstrap ID is accepted only if the replica was
+            // destroyed before its bootstrap, when it could not tell which group it belonged to.
             _ if is_different_group => self.founding.is_none(),
             Cause::DestroyedInLog { at, .. } => is_later_than(at),
-            // Only a replica that a recovery had abandoned was destroyed.
+            // If the invitation is of a later recovery epoch, the destruction has hit only a
+            // replica that the recovery had abandoned.
             _ if origin.epoch != self.epoch => origin.epoch > self.epoch,
             Cause::Destroyed | Cause::DestroyedBy { .. } => {
                 origin.founding().is_some() && !self.reaches_origin(holder, origin)

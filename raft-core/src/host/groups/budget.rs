@@ -2,6 +2,7 @@
 //! over all replicas, and gives each replica a share of the host's limits.
 //!
 //! A total is updated whenever a replica has had input, so reading it never visits the replicas.
+//! *Turn*, *neighbor* and *link* are defined in `groups/mod.rs`.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::report::RoleName;
 use crate::time::Timestamp;
 
 impl<D: Driver> Groups<D> {
-    /// Tells a replica how many bytes of proposals it may have.
+    /// Tells a replica how many bytes of unapplied proposals it may hold.
     pub(super) fn share_unapplied(&mut self, hosted: &mut Hosted<D::Workers>) {
         let bytes_max = self.settings.limits.unapplied_bytes_max;
         let share = (self.sums.unapplied).share(hosted.counted.unapplied_bytes, bytes_max);
@@ -25,15 +26,16 @@ impl<D: Driver> Groups<D> {
         hosted.replica.share_links(self.sums.unapplied.users);
     }
 
-    /// Counts the proposals at once, because the next replica's share depends on them.
+    /// Updates the total of unapplied proposals without waiting for the end of the turn, because
+    /// the next replica's share depends on it.
     pub(super) fn count_unapplied(&mut self, hosted: &mut Hosted<D::Workers>) {
         let bytes = hosted.replica.unapplied_bytes();
         let former = std::mem::replace(&mut hosted.counted.unapplied_bytes, bytes);
         self.sums.unapplied.change(former, bytes);
     }
 
-    /// At the end of a turn: corrects the sums, and frees the entries that exceed the replica's
-    /// share.
+    /// At the end of a turn: updates the host's totals for this replica, and clears its cache of
+    /// entries if that exceeds its share.
     pub(super) fn count(&mut self, hosted: &mut Hosted<D::Workers>) {
         let bytes_max = self.settings.limits.cached_bytes_max;
         let share = (self.sums.cached).share(hosted.counted.cached_bytes, bytes_max);
@@ -84,7 +86,7 @@ impl<D: Driver> Groups<D> {
         self.recount(hosted, counted);
     }
 
-    /// Replaces a replica's shares of the sums.
+    /// Replaces a replica's contribution to the host's totals with `now`.
     pub(super) fn recount(&mut self, hosted: &mut Hosted<D::Workers>, now: Counted) {
         let former = std::mem::replace(&mut hosted.counted, now);
         let change =
@@ -177,8 +179,9 @@ impl<D: Driver> Groups<D> {
         peer: NodeId,
         mut output: Output,
     ) {
-        // A snapshot transfer may have waited for its turn, or for a full snapshot to be taken. The
-        // newest snapshot may then be of a later term.
+        // A snapshot transfer may have been held back, or have waited for a full snapshot to be
+        // taken. Drop it if this replica no longer leads in the transfer's term, because the newest
+        // snapshot may then be of a later term.
         if let Some(delivery) = output.delivery_mut()
             && !hosted.replica.raft().leadership().leads_in(delivery.term)
         {
@@ -218,7 +221,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// A neighbor for which held work may begin, and whether that is a read from the log.
+    /// A neighbor with held-back catch-up work that may start now, and whether that work is a log
+    /// read (`true`) or a snapshot transfer.
     pub(super) fn next_catch_up(&self) -> Option<(NodeId, bool)> {
         let limits = &self.settings.limits;
         self.neighbors.iter().find_map(|(peer, neighbor)| {
@@ -228,7 +232,7 @@ impl<D: Driver> Groups<D> {
         })
     }
 
-    /// Begins a slice of the held work for which there is room.
+    /// Starts the held-back catch-up work that the limits allow, at most `Settings::slice` items.
     pub(super) fn continue_catch_ups(&mut self) {
         for _ in 0..self.settings.slice {
             let Some((peer, is_fetch)) = self.next_catch_up() else {
@@ -242,7 +246,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The log has finished an fsync, which may be one of several in a commit.
+    /// Records that the log has finished an fsync, which shows that the disk works. One group
+    /// commit may need several.
     pub(in crate::host) fn on_fsync(&mut self) {
         (self.disk.progressed, self.disk.fsynced) = (self.now, self.now);
     }
@@ -257,8 +262,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The time at which the disk counts as stalled. That holds for idle groups too, so that none
-    /// of them leads from here.
+    /// The time at which the disk counts as stalled unless a waiting write progresses. A stall
+    /// affects the host's idle groups too: none of them is led from this host meanwhile.
     pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
         let waits = self.sums.writing > 0 && !self.disk.is_stalled;
         waits.then(|| self.disk.progressed + self.settings.config.stall_timeout())
@@ -299,7 +304,9 @@ impl Neighbor {
         }
     }
 
-    /// One read is always allowed, because busy groups may keep the bytes above the limit.
+    /// Whether a further log read (`is_fetch`) or snapshot transfer may start for this neighbor.
+    /// One read is always allowed, because busy groups may keep the in-flight bytes above the
+    /// limit.
     fn has_room(&self, is_fetch: bool, limits: &HostLimits) -> bool {
         match is_fetch {
             true if self.in_flight_bytes >= limits.in_flight_bytes_max => {

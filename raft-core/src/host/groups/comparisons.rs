@@ -1,6 +1,6 @@
-//! Paces the scheduled verifications, which compare the members' states. Each reads a whole state,
-//! and a host may lead thousands of groups. So they run one at a time, and together take at most 1
-//! % of the time.
+//! Paces the scheduled verifications, called *comparisons* here, which compare the data of the
+//! members' state machines. Each reads all the data of a group, and a host may lead thousands of
+//! groups. So they run one at a time, and together take at most 1% of the time.
 
 use std::time::Duration;
 
@@ -9,14 +9,15 @@ use super::slots::Hosted;
 use super::state::Groups;
 use crate::time::Timestamp;
 
-/// The pause after a comparison is this many times its cost.
+/// The pause after a comparison is this many times its *cost*, the time that it took.
 const PAUSE_FACTOR: u32 = 100;
-/// A replica that stops reports no cost, so the next comparison begins after this time. A longer
-/// comparison is charged when it ends.
+/// If a comparison reports no cost within this time, for example because its replica has stopped,
+/// the next one begins. A longer comparison still adds its pause when it ends.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Groups<D> {
-    /// At the end of a replica's turn.
+    /// After a replica has handled its input: schedules the pause for a comparison that has
+    /// finished, and queues the replica if its next one is due.
     #[inline]
     pub(super) fn review_comparison(&mut self, hosted: &mut Hosted<D::Workers>) {
         if let Some(cost) = hosted.replica.take_comparison_cost() {
@@ -29,8 +30,8 @@ impl<D: Driver> Groups<D> {
 
     #[cold]
     fn charge_comparison(&mut self, hosted: &Hosted<D::Workers>, cost: Duration) {
-        // A host also takes part in the comparisons that other hosts lead. So each leader pays for
-        // all its members.
+        // A host also takes part in the comparisons that other hosts lead. So each leader
+        // multiplies its pause by the number of members, to account for their work too.
         let members = match self.lone {
             Some(_) => 1,
             None => hosted

@@ -1,5 +1,6 @@
 //! The host's index of the copies that it keeps of deleted replicas, and of the work in progress on
-//! them. `lifecycle/copies.rs` and `lifecycle/erasure.rs` make the decisions.
+//! them. An operator can *bring back* a copy, which makes it a replica again. `lifecycle/copies.rs`
+//! and `lifecycle/erasure.rs` make the decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +18,11 @@ use crate::time::Timestamp;
 #[derive(Default)]
 pub(super) struct CopyIndex {
     pub(super) storage: Arc<Storage>,
-    /// By their numbers.
+    /// The copies, by their numbers.
     pub(super) held: BTreeMap<u64, HeldCopy>,
     pub(super) last_number: u64,
-    /// The copies that no work uses, by the time of their expiry.
+    /// The expiry time and number of each copy that is not *in use*, that is, being made, brought
+    /// back or dropped.
     pub(super) expiries: BTreeSet<(Timestamp, u64)>,
     /// The deletions that have begun.
     pub(super) erasures: BTreeMap<GroupId, Erasure>,
@@ -42,6 +44,7 @@ pub(super) struct HeldCopy {
 
 pub(super) type DropReply = oneshot::Sender<Result<(), GroupError>>;
 
+/// The progress of one replica's deletion.
 #[derive(Default)]
 pub(super) struct Erasure {
     /// Whether the replica's last start succeeded.
@@ -51,22 +54,25 @@ pub(super) struct Erasure {
     pub(super) retries_at: Option<Timestamp>,
     /// Whether the stores may be erased already, so that it is too late for a copy.
     pub(super) is_irreversible: bool,
-    /// The copy to keep when the tombstone is durable.
+    /// The copy that was just saved. It is made permanent once the record of the deletion (the
+    /// tombstone) is durable.
     pub(super) pending: Option<Name>,
     /// Set if bringing a copy back has failed, while the half-filled stores are being erased.
     pub(super) failed_return: Option<GroupError>,
 }
 
+/// The progress of bringing a copy back.
 pub(super) struct Return {
     pub(super) name: Name,
-    /// The replica's encoded origin, when its stores are filled.
+    /// The replica's encoded `Origin`, for its catalog record. Empty until the stores are filled
+    /// from the copy.
     pub(super) origin: Bytes,
-    /// A deletion that was decided meanwhile.
+    /// A deletion that was decided meanwhile, and is carried out once the replica is back.
     pub(super) deletion: Option<Tombstone>,
 }
 
 impl CopyIndex {
-    /// Adds a copy that is in use.
+    /// Adds a copy, which counts as in use until `end_use`.
     pub(super) fn insert(&mut self, copy: ReplicaCopy, expires_at: Timestamp) {
         self.last_number = self.last_number.max(copy.number);
         self.held.insert(
@@ -80,7 +86,8 @@ impl CopyIndex {
         );
     }
 
-    /// Keeps other work, and the expiry, away from a copy until [`CopyIndex::end_use`].
+    /// Marks a copy as in use until [`CopyIndex::end_use`], so that it does not expire and no other
+    /// job touches it. Fails if the copy is unknown, or in use already.
     pub(super) fn begin_use(&mut self, name: Name) -> Result<&mut HeldCopy, GroupError> {
         let Name { group, number } = name;
         let held = self

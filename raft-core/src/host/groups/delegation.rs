@@ -2,13 +2,17 @@
 //! *delegates* its election timer to their link: it counts its leader as alive until the link says
 //! otherwise.
 //!
-//! A follower that gets a heartbeat from its leader sends the notice `FollowsAs`, and stops its
-//! timer. The leader's host accepts that, or answers `Ends`. Either host sends `Ends` as soon as
-//! its replica no longer has that role in that term. The follower's host also sends it in reply to
-//! the leader's, so the follower's last notice always tells its current state.
+//! A follower that gets a heartbeat from its leader sends the notice `FollowsAs` over the link, and
+//! stops its timer. The leader's host accepts that, or answers `Ends`. Either host sends `Ends` as
+//! soon as its replica no longer has that role in that term. The follower's host also answers the
+//! leader's `Ends` with one of its own, so the follower's last notice always tells its current
+//! state.
 //!
 //! So after its leader is gone, a delegation lasts only until a notice arrives, or until the link
 //! goes down (rule 196).
+//!
+//! This file also has the *sweep*, which passes a *host change* (such as a link that goes down) to
+//! all replicas, a few at a time. `groups/mod.rs` defines the other terms.
 
 use std::collections::VecDeque;
 
@@ -29,7 +33,7 @@ use crate::time::Timestamp;
 use crate::transport::Inbound;
 
 impl<D: Driver> Groups<D> {
-    /// `leader` has sent a heartbeat in `term`.
+    /// Delegates a follower's election timer, if it can, after a heartbeat from `leader` in `term`.
     pub(super) fn offer_to_follow(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -57,6 +61,8 @@ impl<D: Driver> Groups<D> {
         self.notify(leader, group, Notice::FollowsAs { term, label });
     }
 
+    /// On the leader's host: accepts the delegation of the follower `from`, or rejects it with
+    /// `Ends`.
     pub(super) fn on_follows(&mut self, from: NodeId, group: GroupId, term: Term) {
         let accept = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
             groups.update_peers(hosted);
@@ -65,7 +71,8 @@ impl<D: Driver> Groups<D> {
             let Some(peer_state) = hosted.peer_state(from).filter(|_| leads) else {
                 return false;
             };
-            // An earlier delegation is of an earlier term, which the other replica has left.
+            // An earlier delegation can be overwritten without a notice: it is of an earlier term,
+            // which the follower has left.
             peer_state.delegation = Delegation::Leads(term);
             hosted.replica.set_contact(from, Contact::Delegated);
             true
@@ -101,7 +108,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: ends the delegations that the core has given up.
+    /// At the end of a turn: ends the delegations that the consensus core has given up, and stops
+    /// waiting for invited members if this replica may no longer invite them.
     pub(super) fn review_ties(&mut self, hosted: &mut Hosted<D::Workers>) {
         self.update_peers(hosted);
         let has_absent = hosted
@@ -135,8 +143,9 @@ impl<D: Driver> Groups<D> {
         let (at, membership) = hosted.replica.raft().membership_in_force();
         hosted.is_member = membership.contains(self.id());
 
-        // A replica that catches up passes through memberships whose members and addresses may be
-        // long gone.
+        // A replica that catches up replays old memberships, whose members and addresses may be
+        // long gone. Until it reaches the membership that it was created with, use the members of
+        // that one.
         let is_behind = at < hosted.since;
         let mut members = match is_behind {
             true => hosted.introduced.clone(),
@@ -176,8 +185,8 @@ impl<D: Driver> Groups<D> {
             }
         }
 
-        // A new replica had no membership to compare the stated addresses with, so it has kept
-        // none.
+        // Tell the replica this host's advertised address again. A new replica had no membership to
+        // compare the address with, so it has not kept it.
         if has_caught_up && let Some(address) = &self.settings.stated_address {
             hosted.replica.state_address(self.id(), address);
         }
@@ -209,16 +218,16 @@ impl<D: Driver> Groups<D> {
         if hosted.pace.leads_bootstrap && self.link_state(peer) == LinkState::Up {
             self.invite(hosted, peer);
         }
-        // The question or its answer may have ended with the link, and the next timeout is far
-        // away.
+        // A removed replica asks again for confirmation of its removal. Its question or the answer
+        // may have been lost with the link, and its next election timeout is far away.
         if hosted.replica.raft().is_removed() {
             self.ask_member(hosted, peer);
         }
     }
 
-    /// Tells a replica the stated address of a member that is new to it.
+    /// Tells a replica the advertised address of a member that is new to it.
     fn introduce(&self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
-        // A host that is down may have moved since it stated its address.
+        // Wait while the link is down: the host may have moved since it advertised its address.
         if self.link_state(peer) != LinkState::Down
             && hosted
                 .peer_state(peer)
@@ -234,7 +243,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Brings a replica up to date with the host.
+    /// Tells a replica the host changes that it has missed: of the disk, a drain, the links and the
+    /// advertised addresses.
     pub(super) fn tell_host_changes(&mut self, hosted: &mut Hosted<D::Workers>) {
         let seen = std::mem::replace(&mut hosted.host_change, self.host_change);
         // The cluster directory must keep working on a full disk, because it admits the hosts and
@@ -288,9 +298,10 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Passes the host changes to the next slice of replicas. A leader may then send heartbeats and
-    /// entries, so it needs a permit, or it could flood the other host. Followers never wait for a
-    /// permit, because the change may be that their leader is lost.
+    /// Passes the host changes to the next `Settings::slice` replicas. A leader may then send
+    /// heartbeats and entries, so it must wait for a permit (see `permits`), or the leaders could
+    /// flood a host that has just returned. Followers never wait for a permit, because the change
+    /// may be that their leader is lost.
     pub(super) fn continue_sweep(&mut self) {
         if self.sweep_deadline().is_none() {
             return;

@@ -5,6 +5,10 @@
 //! the last copy of a committed entry, or part of a quorum, unless a current member has destroyed
 //! the group.
 //!
+//! The *bootstrap ID* is a random number that tells apart groups with the same group ID. A
+//! *tombstone* is the stored record of a deletion, and an *origin* is what a replica was created
+//! from (see `host/catalog`).
+//!
 //! | evidence | data |
 //! |---|---|
 //! | The replica's own log has its removal, or a member that has its whole log reports it. | erased |
@@ -27,34 +31,40 @@ use crate::membership::Membership;
 #[derive(Clone, Debug)]
 pub(super) struct ReplicaFacts {
     pub(super) node: NodeId,
-    /// The bootstrap ID. `None` matches no other.
+    /// The bootstrap ID. `None` if it is unknown, which never counts as equal to a different
+    /// replica's.
     pub(super) founding: Option<FoundingId>,
     pub(super) epoch: RecoveryEpoch,
-    /// Whether an operator has brought the replica back, and so overruled the evidence that other
-    /// hosts still have.
+    /// Whether an operator has brought the replica back from its set-aside copy. That overrules the
+    /// evidence for its deletion that other hosts still have.
     pub(super) is_revived: bool,
-    /// The latest membership in its log or its origin, and the entry of that.
+    /// The latest membership in the replica's log or origin.
     pub(super) membership: Option<Arc<Membership>>,
+    /// The log entry of that membership.
     pub(super) membership_at: LogId,
     pub(super) leader: Option<NodeId>,
     pub(super) contents: ReplicaData,
 }
 
+/// What a replica's stores hold.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ReplicaData {
     /// No more than an initial membership.
     Nothing,
     /// The replica has not started, so it may have anything.
     Unread,
+    /// The replica has data, and this summary of its log.
     Log(History),
 }
 
 /// A reason to delete a replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Evidence {
+    /// The group has removed this node.
     Removal(Removal, RemovalSource),
     /// The leader's snapshot [leaves the replica
-    /// out](crate::snapshot::lineage::Objection::LeftOut). The leader creates it again.
+    /// out](crate::snapshot::lineage::Objection::LeftOut). After the deletion, the leader creates
+    /// the replica again.
     LeftOut,
     /// The replica's own log has a committed destruction.
     LoggedDestruction {
@@ -66,7 +76,8 @@ pub(super) enum Evidence {
         holder: NodeId,
         tombstone: Tombstone,
     },
-    /// The leader of this group has heard a quorum since corruption stopped the replica.
+    /// The group's leader has heard from a quorum since corruption stopped this replica, so the
+    /// group works without it.
     QuorumElsewhere {
         founding: Option<FoundingId>,
         epoch: RecoveryEpoch,
@@ -77,18 +88,20 @@ pub(super) enum Evidence {
     },
     /// A caller wants the group destroyed, and the group cannot commit that.
     DestroyRequest,
+    /// A caller wants this replica deleted, keeping a copy.
     DiscardRequest,
     /// A caller wants this replica deleted without a copy.
     EraseRequest,
 }
 
+/// How the replica has learned of its removal: from its own log, or from a member.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RemovalSource {
     OwnLog,
     Member {
         /// The index of the member's last committed membership.
         membership: LogIndex,
-        /// The entry of this replica that the member has found in its own log.
+        /// The last entry of this replica's log, if the member has found it in its own log.
         holds: Option<ChainLink>,
     },
 }
@@ -145,8 +158,9 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
     Some(deletion)
 }
 
-/// A removal counts only if it is later than every membership that the replica knows, and continues
-/// its history (rule 198).
+/// Judges a removal. It counts only if it is not older than any membership that the replica knows,
+/// and belongs to the same history as the replica's log (rule 198). An older one may precede the
+/// node's addition to the group.
 fn after_removal(
     replica: &ReplicaFacts,
     removal: Removal,
@@ -164,7 +178,8 @@ fn after_removal(
         (RemovalSource::Member { membership, holds }, ReplicaData::Log(own)) => {
             let is_outdated = membership < own.committed_membership
                 || removal.as_of.index < own.committed.id.index;
-            // A log that was lost says nothing about the state that its machine has kept.
+            // An empty log may have been lost to corruption, and the state machine may still have
+            // data that the member lacks.
             let has_all = holds == Some(own.last) && own.last != ChainLink::ORIGIN;
             match has_all {
                 _ if is_outdated => return None,
@@ -186,23 +201,23 @@ fn after_removal(
     })
 }
 
-/// Whether the committed destruction `at` is final. A later leader overrules it if an operator has
-/// brought that leader's replica back.
+/// Whether the committed destruction in the entry `at` is final. A later leader overrules it if an
+/// operator has brought that leader's replica back from its copy.
 fn is_final(replica: &ReplicaFacts, at: LogId, current_term: Term) -> bool {
     let is_of_current_term = at.term == current_term;
     match replica.leader {
         // A replica that catches up may pass a destruction that is overruled already.
         _ if at != replica.membership_at => false,
         Some(_) if is_of_current_term => true,
-        // The followers of a later leader wait for its tombstone.
+        // A leader of a later term decides. Its followers wait until it sends its tombstone.
         Some(leader) => leader == replica.node && !replica.is_revived,
         None => is_of_current_term && !replica.is_revived,
     }
 }
 
-/// The tombstone that this host keeps and passes on. It names the host that has first claimed the
-/// destruction. Otherwise a lagging voter would repeat a former member's claim, and give it the
-/// weight of its own vote.
+/// The tombstone that this host keeps and passes on, after `holder` has sent `tombstone`. It names
+/// the host that first claimed the destruction. Otherwise a lagging voter would repeat a removed
+/// member's claim, and others would believe it because it came from a voter.
 fn attributed(replica: &ReplicaFacts, holder: NodeId, tombstone: Tombstone) -> Tombstone {
     if tombstone.cause != Cause::Destroyed {
         return tombstone;
@@ -217,7 +232,8 @@ fn attributed(replica: &ReplicaFacts, holder: NodeId, tombstone: Tombstone) -> T
     Tombstone { cause, ..tombstone }
 }
 
-/// A destruction counts only if it comes from the replica's own latest membership (rule 202).
+/// Judges a destruction that the host `holder` reports. It counts only if it comes from the
+/// replica's own latest membership, so that a removed member cannot destroy the group (rule 202).
 fn after_destruction(
     replica: &ReplicaFacts,
     holder: NodeId,
@@ -242,14 +258,17 @@ fn after_destruction(
     let is_from_leader = is_logged && replica.leader == Some(holder);
     match replica.contents {
         _ if replica.is_revived && !is_from_leader => None,
-        // The membership in its origin may be long outdated.
+        // The replica has not started, and the membership in its origin may be long outdated. So
+        // accept only a destruction that the group has committed.
         ReplicaData::Unread => is_logged.then_some(Disposal::SetAside),
         _ if tombstone.is_committed_by(membership) => Some(Disposal::Erase),
         ReplicaData::Nothing | ReplicaData::Log(_) => Some(Disposal::SetAside),
     }
 }
 
-/// A leader has all committed entries of its own group and epoch, and perhaps no others (rule 201).
+/// Judges the deletion of a corrupt replica, given the leader's bootstrap ID and recovery epoch.
+/// The leader is known to have all committed entries only of its own group and epoch, so the copy
+/// is optional only if both match (rule 201).
 fn for_repair(
     replica: &ReplicaFacts,
     founding: Option<FoundingId>,
@@ -263,7 +282,8 @@ fn for_repair(
     }
 }
 
-/// A replica yields to a rival creation only if it has no sign of a bootstrap (rule 203).
+/// Judges the deletion of a replica that has lost against a concurrent creation of the same group
+/// ID. It is deleted only if nothing suggests that its own group was ever bootstrapped (rule 203).
 fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> {
     match replica.contents {
         _ if replica.founding.is_some() => None,
@@ -276,8 +296,8 @@ fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> 
     }
 }
 
-/// The cause with which this host destroys the group without a quorum. `None` if no member would
-/// accept it.
+/// The tombstone's cause if this host destroys the group without a quorum. `None` if no member
+/// would accept such a tombstone.
 fn unilateral_cause(replica: &ReplicaFacts) -> Option<Cause> {
     let incarnation = match replica.contents {
         ReplicaData::Unread => return replica.founding.map(|_| Cause::Destroyed),
@@ -296,8 +316,8 @@ impl ReplicaFacts {
         matches!(self.contents, ReplicaData::Nothing)
     }
 
-    /// Whether evidence with this bootstrap ID concerns the replica. An unknown id matches only
-    /// where nothing can be lost.
+    /// Whether evidence with this bootstrap ID concerns the replica. If the replica does not know
+    /// its own ID, that is assumed only if it has no data to lose.
     fn is_of(&self, founding: Option<FoundingId>) -> bool {
         match self.founding {
             Some(own) => Some(own) == founding,

@@ -111,8 +111,8 @@ pub struct Parts {
     pub reader: Box<dyn LogReader>,
     /// The snapshots.
     pub snapshots: Arc<NodeSnapshots>,
-    /// The gate around their store. `None` for a lone node, whose driver has made the gate with its
-    /// inbox.
+    /// The gate through which the transport reaches the snapshot store (see `snapshot_gate`).
+    /// `None` for a lone node, whose driver has already made the gate together with its inbox.
     pub gate: Option<Arc<SnapshotGate>>,
     /// The state machine.
     pub applier: Applier,

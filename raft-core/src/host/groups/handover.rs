@@ -3,6 +3,9 @@
 //!
 //! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts
 //! agree on the ranks, and the leaders spread evenly without a coordinator.
+//!
+//! A leadership transfer is also called a *handover* here. A *drained* host gives up all its
+//! leaderships, for maintenance. A *turn* is one iteration of the event loop.
 
 use std::cmp::Reverse;
 
@@ -35,11 +38,12 @@ impl<D: Driver> Groups<D> {
         self.is_draining = is_draining || self.leaves_at.is_some();
         self.announce();
         self.sums.handovers = 0;
-        // The other hosts learn it now.
+        // Send a host heartbeat now, so that the other hosts learn of the change at once.
         self.next_heartbeat = self.next_heartbeat.min(self.now);
     }
 
-    /// The number of transfers that the last rebalance or drain has begun, once none is left to do.
+    /// The number of transfers that the last rebalance or drain has begun. `None` while any is
+    /// still waiting or running.
     pub fn handed_over(&self) -> Option<usize> {
         let is_over = self.sweep_deadline().is_none()
             && self.pacing.waiting(Queue::Handovers) == 0
@@ -47,7 +51,7 @@ impl<D: Driver> Groups<D> {
         is_over.then_some(self.sums.handovers)
     }
 
-    /// Begins to drain the host, and stops it then.
+    /// Begins a shutdown: drains the host, and then stops it.
     pub fn shut_down(&mut self) {
         if let Some(key) = self.lone {
             self.visit(key, |_, hosted| hosted.replica.shut_down());
@@ -72,7 +76,8 @@ impl<D: Driver> Groups<D> {
     pub(super) fn review_handover(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         if raft.leadership().role != RoleName::Leader {
-            // It may be elected although its host is drained.
+            // The replica may be elected later although its host is drained, and must then hand
+            // over.
             hosted.pace.handovers = if self.is_draining { DRAIN_ATTEMPTS } else { 0 };
         } else if hosted.pace.handovers > 0 && !raft.hands_over() {
             match self.successor(hosted) {
@@ -85,7 +90,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Returns whether a transfer has begun.
+    /// Starts a leadership transfer, if one is needed and a successor is ready. Returns whether it
+    /// did.
     pub(super) fn hand_over(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
         let may = hosted.pace.handovers > 0 && !hosted.replica.raft().hands_over();
         let requested = self.successor(hosted).filter(|_| may);
@@ -116,8 +122,8 @@ impl<D: Driver> Groups<D> {
     /// The voter that should lead in place of this replica, if there is one.
     fn successor(&self, hosted: &Hosted<D::Workers>) -> Option<NodeId> {
         let faults = self.verdicts.faults(hosted.group);
-        // Fault tolerance comes before balance: a transfer delays a vote, and begins a snapshot
-        // again.
+        // Do not rebalance while a member lacks its vote or is behind. Fault tolerance comes first,
+        // and a transfer would delay that vote, or restart that member's snapshot.
         let awaits_repair =
             |(_, fault): &(NodeId, Fault)| matches!(fault, Fault::NoVote | Fault::Behind(_));
         if !self.is_draining && faults.iter().any(awaits_repair) {
@@ -126,8 +132,8 @@ impl<D: Driver> Groups<D> {
         let is_faulty = |node: NodeId| faults.iter().any(|(member, _)| *member == node);
         let successors = hosted.replica.raft().successors();
         let successors = successors.filter(|(node, _)| !self.is_drained(*node));
-        // A drain avoids a voter that has just failed to take over. A rebalance is often meant for
-        // a host that has crashed.
+        // Only a drain avoids a voter that has just failed to take over. A rebalance often aims at
+        // a host that has come back after a crash.
         let order = |(node, has_failed): &(NodeId, bool)| {
             (
                 is_faulty(*node),
@@ -155,8 +161,8 @@ impl<D: Driver> Groups<D> {
     }
 }
 
-/// The smaller, the more a voter is preferred as leader. Hosts of different releases must agree on
-/// it.
+/// A voter's rank as leader; the smallest is preferred. Hosts of different releases must compute
+/// the same rank, so do not change this function.
 fn rank<W>(hosted: &Hosted<W>, node: NodeId) -> (Reverse<Priority>, u64) {
     let priority = hosted.replica.raft().membership_in_force().1.priority(node);
     let pair = (u128::from(hosted.group.get()) << 64 | u128::from(node.get())).to_le_bytes();

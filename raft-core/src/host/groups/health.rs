@@ -1,8 +1,8 @@
-//! Keeps a host's health up to date without visiting its idle groups: it judges a replica whenever
-//! that has had input, and `verdicts` keeps the totals.
+//! Keeps a host's health up to date without visiting its idle groups. Whenever a replica has had
+//! input, this computes its *verdict* (a set of `Finding`s), and `verdicts` keeps the totals.
 //!
-//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A
-//! sweep tells the replicas of a change.
+//! An idle group sends nothing, so facts about a whole host, such as a full disk, travel in the
+//! heartbeats between hosts. A sweep (see `groups/mod.rs`) tells the replicas of a change.
 
 use std::time::Duration;
 
@@ -21,11 +21,13 @@ use crate::membership::Membership;
 
 /// After this many election timeouts without a leader, a replica no longer counts as electing one.
 const ELECTIONS_MAX: u8 = 10;
-/// The sums have the healings of this many groups. A faulty program may have them in all.
+/// `HealthSums` lists the healings (replacements of diverged data) of at most this many groups. A
+/// faulty state machine may cause them in every group.
 const HEALED_GROUPS_MAX: usize = 3;
 
 impl<D: Driver> Groups<D> {
-    /// The verdict on a replica that knows this leader. The caller counts it.
+    /// Computes the verdict on a replica whose known leader is `leader`. The caller adds it to the
+    /// totals.
     pub(super) fn judge(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -41,19 +43,19 @@ impl<D: Driver> Groups<D> {
         own.disk_is_full = self.disk.is_full;
         own.disk_is_stalled = self.verdicts.disk_is_stalled;
         own.must_catch_up = !judged.has_the_log;
-        // A replica that is catching up passes through old memberships, which record its former
-        // incarnations.
+        // Do not report an old disk yet while the replica is catching up: it replays old
+        // memberships, which record its former incarnations.
         own.has_old_disk &= judged.has_the_log;
         let needs_repair = own.is_repairing || own.lacks_vote;
 
         let is_slow = raft.has_slow_machine();
         judged.note(Finding::SlowMachine, is_slow);
         judged.note(Finding::Outdated, own.is_outdated);
-        // A leader's clients have no better replica.
+        // A leader never counts as lagging, because its clients have no better replica to go to.
         let leads = leader == Some(self.id());
         let lags = (is_slow || raft.has_backlog()) && !leads;
-        // A read would wait for the entries that the disk does not take. A lone node has nowhere to
-        // send it.
+        // On a stalled disk, a read would wait for entries that cannot be stored, so the replica
+        // counts as slow. A lone node does not, because it has nowhere else to send the read.
         let is_stalled = own.disk_is_stalled && self.lone.is_none();
         let is_late = (is_slow || is_stalled) && !leads;
         hosted.replica.publish_slow(is_late);
@@ -83,7 +85,8 @@ impl<D: Driver> Groups<D> {
         own.has_backlog = lags;
         judged.can_serve = own.can_serve();
         judged.note(Finding::Unready, own.fault().is_some());
-        // A slow machine may hang, and must not keep the whole host out of service.
+        // A slow state machine does not count as catching up: it may hang, and must not keep the
+        // whole host out of service.
         judged.note(Finding::CatchingUp, catches_up || (lags && !is_slow));
         judged.note(Finding::OldDisk, own.has_old_disk);
 
@@ -95,7 +98,8 @@ impl<D: Driver> Groups<D> {
             own.has_backlog = raft.has_backlog();
             self.judge_members(hosted, own, &mut judged);
         } else if !raft.is_delegated(leader) {
-            // The leader may be gone: a follower remembers it until its election timeout.
+            // The follower has its own election timer running, so its leader may be gone: a
+            // follower remembers its leader until the election timeout.
             judged.note(Finding::Electing, !self.is_lone_node(leader));
         }
         judged
@@ -131,7 +135,8 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::Changing, is_changing);
 
         let tolerance = if faulty.is_empty() {
-            // This is every turn of a healthy group, and only the sizes of the sets matter.
+            // The fast path for a healthy group: all voters work, so only the sizes of the voter
+            // sets matter.
             let sizes = [membership.voters().len(), membership.outgoing().len()];
             let sets = sizes.into_iter().filter(|size| *size > 0);
             spare_voters(sets.map(|size| 0..size), |_| true)
@@ -145,7 +150,8 @@ impl<D: Driver> Groups<D> {
                 && serves(own, voter_sets(membership).flatten().map(evidence))
                 && hosted.replica.start_obstacle().is_none();
             judged.note(Finding::Unavailable, !works);
-            // Only the leader knows that its entries do not arrive.
+            // Without a quorum that keeps up, the leader is unready itself, because only the leader
+            // knows that its entries do not arrive.
             if spare_voters(voter_sets(membership), |id| !evidence(id).is_behind).is_none() {
                 judged.can_serve = false;
                 judged.note(Finding::Unready, true);
@@ -165,7 +171,8 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::NoTolerance, tolerance == 0);
     }
 
-    /// Tells an election that takes a moment from one that needs an operator.
+    /// For a replica without a leader: decides whether an election may still succeed, or the quorum
+    /// is lost and an operator is needed.
     fn judge_election(&self, hosted: &Hosted<D::Workers>, judged: &mut ReplicaVerdict) {
         let raft = hosted.replica.raft();
         let membership = raft.membership_in_force().1;
@@ -178,7 +185,8 @@ impl<D: Driver> Groups<D> {
         let may_vote = |id| {
             id == self.id() || (may_have_replica(id) && self.link_state(id) != LinkState::Down)
         };
-        // The other members of a new group are about to create their replicas.
+        // A new group has not lost its quorum: its other members are about to create their
+        // replicas.
         let has_existed = !membership.voters().is_empty() && !raft.bootstraps();
         let is_lost = raft.has_lost_quorum()
             || (has_existed && spare_voters(voter_sets(membership), may_have_replica).is_none());
@@ -212,8 +220,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Records the condition in a host's heartbeat. `None` if the heartbeat has none, or if its
-    /// link has ended.
+    /// Records the `HostCondition` from a host's heartbeat. It is `None` if the heartbeat has none,
+    /// or if the link with that host has ended.
     pub(super) fn note_condition(&mut self, peer: NodeId, condition: Option<HostCondition>) {
         let peers = &mut self.verdicts.peers;
         let former = match condition {
@@ -227,7 +235,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Announces a disk that has begun or ceased to count as stalled.
+    /// Tells all replicas if this host's disk has begun or ceased to count as stalled.
     pub(super) fn judge_disk(&mut self) {
         let is_stalled =
             self.disk.is_stalled || self.disk_waits() >= Duration::from_millis(SILENT_MILLIS);
@@ -271,8 +279,8 @@ impl<D: Driver> Groups<D> {
         healings
     }
 
-    /// Queues a job for a replica that does not run. If none runs, only such a job can show that
-    /// the disk has stalled.
+    /// Queues a log job for a replica that is being started or deleted, and tracks how long it
+    /// waits. If no replica runs, only such a job can show that the disk has stalled.
     pub(super) fn log_awaited(&mut self, job: LogJob) {
         if self.disk.awaited_jobs == 0 {
             self.disk.jobs_progressed = self.now;

@@ -55,7 +55,7 @@ impl<D: Driver> Groups<D> {
                 serial,
                 notice,
             } => self.on_notice_of_transport(group, serial, *notice),
-            // These come only through the inbox of a group.
+            // These arrive only wrapped in `Inbound::OfGroup`.
             Inbound::LaterEpoch(_)
             | Inbound::SnapshotReceived { .. }
             | Inbound::SnapshotRejected { .. }
@@ -89,8 +89,9 @@ impl<D: Driver> Groups<D> {
 
     #[inline]
     fn deliver(&mut self, hosted: &mut Hosted<D::Workers>, message: Message) {
-        // A replica that was new or behind when the member stated its address, or has restarted,
-        // has no copy of that. It would take the report for one about a duplicate.
+        // `MemberMoved` reports a member's new address. If the member has advertised that address
+        // to this host, tell the replica first. A replica that was new or behind at that time, or
+        // has restarted, does not know the address, and would suspect a duplicate process.
         if let Body::MemberMoved { node, address } = &message.body
             && (self.has_stated(*node, address)
                 || self.stated_by_lone.get(&(hosted.group, *node)) == Some(address))
@@ -123,7 +124,7 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// Handles the result of work.
+    /// Handles a worker's report on a finished job.
     pub fn report(&mut self, report: Report) {
         match report {
             Report::Completed(key, completion) => {

@@ -1,7 +1,8 @@
 //! What a host reports to `raft-cluster`, the layer that keeps the cluster directory on top of it:
 //! the state of its replicas and its links.
 //!
-//! The layer is told which groups have changed, so it never has to visit idle ones.
+//! The layer polls with a *survey*, which says which groups have changed, so it never has to visit
+//! idle ones.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,7 +27,8 @@ use crate::membership::{Membership, Peer};
 pub struct Survey {
     /// The hosts and lone nodes that share any group with this host.
     pub links: Vec<(Peer, LinkState)>,
-    /// The replicas with the internal label, in the order of their ids.
+    /// The replicas of internal groups, which store the cluster directory, in the order of their
+    /// IDs.
     pub internal: Vec<ReplicaView>,
     /// The groups whose replica may have a different state, leader, membership or verdict.
     pub changed: BTreeSet<GroupId>,
@@ -83,7 +85,7 @@ pub struct ReplicaView {
     pub bootstrap: Option<FoundingId>,
     /// The recovery epoch.
     pub epoch: RecoveryEpoch,
-    /// Whether an operator has brought it back.
+    /// Whether an operator has brought it back from the copy that was kept when it was deleted.
     pub is_revived: bool,
     /// On a leader: the members that the group cannot rely on, or that catch up.
     pub unreliable: BTreeSet<NodeId>,
@@ -96,7 +98,8 @@ pub struct ReplicaView {
 }
 
 impl<D: Driver> Groups<D> {
-    /// From now on, `signal` is notified of each change that a survey shows.
+    /// Returns the host's state, and the changes since the last call. From now on, `signal` is
+    /// notified of each change that a survey shows.
     pub(in crate::host) fn survey(&mut self, signal: Arc<Notify>) -> Survey {
         let groups = BTreeSet::new();
         let former = self.changes.replace(Changes { signal, groups });
@@ -114,7 +117,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells the layer, if there is one, of a change of this group, or else of a link.
+    /// Tells the layer, if there is one, that `group` has changed. `None` stands for a change of a
+    /// link or of an internal group.
     pub(super) fn note_change(&mut self, group: Option<GroupId>) {
         if let Some(changes) = &mut self.changes {
             changes.groups.extend(group);
@@ -178,8 +182,8 @@ impl<D: Driver> Groups<D> {
         let facts = self.facts_of(slot.key)?;
         let raft = slot.hosted().map(|hosted| hosted.replica.raft());
 
-        // A backlog endangers no quorum, and must not delay a repair. The core keeps a working
-        // voter until it has ended.
+        // A member that is only slow to apply entries endangers no quorum, and must not delay a
+        // repair. The consensus core itself keeps a working voter until that backlog is gone.
         let endangers_quorum = |fault: &Fault| *fault != Fault::Applying;
         let mut unreliable = BTreeSet::new();
         if let Some(raft) = raft {
@@ -188,7 +192,8 @@ impl<D: Driver> Groups<D> {
                 unreliable.extend(evidence.fault().filter(endangers_quorum).map(|_| peer));
             });
         }
-        // Only these have the faults of whole hosts.
+        // Add the faults from the health verdicts, because only those include the faults of a
+        // member's whole host, such as a stalled disk.
         let faults = self.verdicts.faults(slot.info.id).iter();
         unreliable.extend(
             faults
@@ -218,7 +223,8 @@ impl<D: Driver> Groups<D> {
         })
     }
 
-    /// The addresses are tried in turn while the link with their host is down.
+    /// Adds further addresses for known hosts. They are tried one after the other while the link
+    /// with their host is down.
     pub(in crate::host) fn suggest_addresses(&mut self, peers: &[Peer]) {
         let form = self.settings.address_form;
         for peer in peers

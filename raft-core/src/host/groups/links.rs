@@ -1,6 +1,7 @@
 //! Manages this host's links: one with each host that shares a group with it. One heartbeat on a
 //! link replaces those of all the groups that the two share. `host/link` has the protocol of a
-//! single link.
+//! single link. A link also carries *notices*, small reliable messages about single groups. The
+//! host at its other end is a *neighbor*.
 
 use std::time::Duration;
 
@@ -21,12 +22,12 @@ use crate::transport::Envelope;
 
 /// The links are idle if none has changed or carried a notice for this many election timeouts.
 const IDLE_AFTER_TIMEOUTS: u32 = 10;
-/// The pause between the heartbeats of idle links, in percent of the heartbeat interval. As for a
-/// lone leader, two such pauses are shorter than an election timeout.
+/// The pause between the heartbeats of idle links, in percent of the heartbeat interval. As for the
+/// idle leader of a lone node, two such pauses are shorter than an election timeout.
 const IDLE_PAUSE_PERCENT: u32 = 250;
-/// A host that shares no group with this one gets no link if there are this many.
+/// With this many neighbors, a host that shares no group with this one gets no link.
 pub(super) const NEIGHBORS_MAX: usize = 1_024;
-/// The notices that may wait for one link, for each group that a host may have.
+/// A link may queue this many notices for each group that the host may have.
 const BACKLOG_PER_GROUP: usize = 8;
 
 impl<D: Driver> Groups<D> {
@@ -66,8 +67,8 @@ impl<D: Driver> Groups<D> {
         neighbor.is_some_and(|neighbor| neighbor.link.backlog() < self.settings.notices_max)
     }
 
-    /// Tells a different host something about a group, if the link is up. If the link is down, both
-    /// begin again when it is up.
+    /// Sends a notice about a group to a different host. If the link is down, the notice is
+    /// dropped, because both hosts reset what they had agreed on when the link comes up again.
     pub(super) fn notify(&mut self, peer: NodeId, group: GroupId, notice: Notice) {
         if let Some(neighbor) = self.neighbors.get_mut(&peer) {
             neighbor.link.notify(self.now, group, notice);
@@ -125,7 +126,9 @@ impl<D: Driver> Groups<D> {
             neighbor.meter.hear(now, &heartbeat);
             self.driver.heard(from, now);
             self.note_condition(from, heartbeat.condition);
-            // The queues have emptied meanwhile, and a full sweep would end the link again.
+            // The link had ended under overload. The delay looks normal now only because the queues
+            // have emptied, and waking all groups at full speed would end the link again. So start
+            // with the fewest permits.
             if has_ended_in_overload {
                 self.pacing.rounds.throttle();
                 self.pacing.campaigns.throttle();
@@ -139,9 +142,9 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// A host of revision 0 compares no labels, and erases a replica without evidence. Its
-    /// heartbeats are ignored, so neither end of the link comes up, and each host treats the other
-    /// as down.
+    /// Logs, once, that a host with protocol revision 0 is rejected. Such a host does not compare
+    /// group labels, and erases a replica without evidence. Its heartbeats are ignored, so neither
+    /// end of the link comes up, and each host treats the other as down.
     #[cold]
     fn reject_old_host(&mut self, peer: NodeId) {
         if self.old_hosts.len() < NEIGHBORS_MAX && self.old_hosts.insert(peer) {
@@ -215,8 +218,9 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells a replica whose commit is late of broken connections (rule 418). To tell every replica
-    /// at once would wake the idle ones.
+    /// If a replica's entries are slow to commit, tells it which connections have broken or timed
+    /// out. A leader whose entries keep getting lost then steps down, and one that is only slow
+    /// stays (rule 418). Telling every replica at once would wake the idle ones.
     #[inline]
     pub(super) fn tell_broken_connections(&self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.replica.is_commit_late() {
@@ -256,7 +260,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Whether this is the last address that a host, which may be this one, has stated here.
+    /// Whether `address` is the last one that `node`, which may be this host, has advertised.
     pub(super) fn has_stated(&self, node: NodeId, address: &str) -> bool {
         let stated = match node == self.id() {
             true => self.settings.stated_address.as_ref(),
@@ -300,8 +304,8 @@ impl<D: Driver> Groups<D> {
         self.driver.publish(HostEvent::LinkChanged { peer, link });
     }
 
-    /// Ends the links that are silent, and begins the regular heartbeats. All links have them at
-    /// the same time, so that the other hosts notice the death of this one together.
+    /// Ends the links that have timed out, and schedules the regular heartbeats. All links get
+    /// those at the same time, so that the other hosts notice the death of this one together.
     pub(super) fn wake_links(&mut self) {
         let received = std::mem::take(&mut self.received);
         if self.links_deadline().is_none_or(|due| self.now < due) {

@@ -12,8 +12,8 @@
 //! ```
 //!
 //! A host may have 100,000 groups, so no turn visits all replicas. A change that concerns many,
-//! such as a link that goes down, is a *host change*. A *sweep* passes it to them a slice at a
-//! time, and a replica that gets input earlier is told first.
+//! such as a link that goes down, is a *host change*. A *sweep* passes it to them one *slice* (a
+//! bounded number of replicas) per turn, and a replica that gets input earlier is told first.
 //!
 //! The files use these further terms:
 //!

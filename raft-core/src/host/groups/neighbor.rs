@@ -14,48 +14,61 @@ use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 pub(super) struct Neighbor {
-    /// The address at which it is dialed. Empty until a membership has one.
+    /// The neighbor's ID, and the address at which it is dialed. The address is empty until a
+    /// membership has one.
     pub(super) peer: Peer,
     /// Its other addresses in memberships, which are tried in turn while the link is down.
     spare_addresses: VecDeque<String>,
     /// The time at which the link last worked, or the address was changed.
     tried_since: Timestamp,
     pub(super) link: Link,
+    /// Measures the queueing delay of the link's heartbeats.
     pub(super) meter: DelayMeter,
+    /// The time of the last heartbeat that showed that both directions of the link work.
     pub(super) last_contact: Option<Timestamp>,
-    /// The time of its last heartbeat, also of one that has not counted.
+    /// The time of the neighbor's last heartbeat of any kind.
     pub(super) last_heard: Option<Timestamp>,
-    /// Whether a lone node has answered under its id since the link was last up.
+    /// Whether a lone node (a process with a single group, which has no links) has answered under
+    /// this ID since the link was last up.
     pub(super) has_lone_nodes: bool,
-    /// The link state that the replicas are told, with the link's generation if it is up.
+    /// The link state that was last announced to the replicas, with the link's generation (see
+    /// `host/link`) if it is up.
     pub(super) told: (LinkState, Option<u64>),
-    /// The host change in which that state changed, and the time.
+    /// The value of `Groups::host_change` when `told` last changed, and the time.
     pub(super) changed: (u64, Timestamp),
-    /// The host change in which a connection with a lone node broke.
+    /// The value of `Groups::host_change` when a connection with a lone node of this ID last broke.
     pub(super) broken: u64,
     /// The last time at which a connection broke while the link was up.
     pub(super) broken_at: Option<Timestamp>,
     /// The last time at which the connection for entries timed out while the link was up.
     pub(super) timed_out_at: Option<Timestamp>,
-    /// The flags of its last heartbeat.
+    /// Whether the neighbor's last heartbeat said that it has a use for the link.
     pub(super) needs_link: bool,
+    /// Whether the neighbor has reported that it is drained, and so accepts no leadership.
     pub(super) is_draining: bool,
-    /// The number of replicas that have it as a peer.
+    /// The number of this host's running replicas that have the neighbor as a member.
     pub(super) groups: usize,
-    /// The number of those that have the internal label.
+    /// How many of those belong to internal groups, which store the cluster directory.
     pub(super) internal_groups: usize,
-    /// The time until which the link stays for a replica that asks about its removal.
+    /// The time until which the link is kept even without a shared group, because a replica asks
+    /// this neighbor whether it was removed.
     pub(super) asked_until: Option<Timestamp>,
+    /// The size of the entries that all replicas have sent to the neighbor, and that are not
+    /// acknowledged yet.
     pub(super) in_flight_bytes: usize,
+    /// The log reads that let the neighbor's replicas catch up.
     pub(super) fetches: Throttle,
+    /// The snapshot transfers to the neighbor.
     pub(super) snapshots: Throttle,
 }
 
 /// Limits one kind of catch-up work for the neighbor's replicas: log reads, or snapshot transfers.
 #[derive(Default)]
 pub(super) struct Throttle {
+    /// The number of reads or transfers that are running.
     pub(super) under_way: usize,
-    /// At most one for each replica, unless its leadership has changed meanwhile.
+    /// The work that is held back. At most one item for each replica, unless its leadership has
+    /// changed meanwhile.
     pub(super) held: VecDeque<(ReplicaKey, Output)>,
 }
 
@@ -99,7 +112,7 @@ impl Neighbor {
         }
     }
 
-    /// The contact of a replica that has no delegation with it.
+    /// The `Contact` for a replica whose group exchanges its own heartbeats with this neighbor.
     pub(super) fn contact(&self) -> Contact {
         match self.state() {
             LinkState::Down => Contact::Down,
@@ -107,9 +120,9 @@ impl Neighbor {
         }
     }
 
-    /// A membership has this address for it. A wrong address in one group must not cut off all
-    /// others, so the current one stays as long as it works. Returns whether the address has
-    /// changed.
+    /// Adds an address that a membership has for this neighbor. A wrong address in one group must
+    /// not cut off all others, so the current address stays as long as it works. Returns whether
+    /// the dialed address has changed.
     pub(super) fn learn_address(&mut self, address: &str) -> bool {
         if self.peer.address.is_empty() {
             address.clone_into(&mut self.peer.address);
@@ -124,7 +137,8 @@ impl Neighbor {
         false
     }
 
-    /// The neighbor has advertised this address itself. Returns whether the address has changed.
+    /// Switches to an address that the neighbor has advertised itself. Returns whether the dialed
+    /// address has changed.
     pub(super) fn move_to(&mut self, address: &str) -> bool {
         let is_new = self.peer.address != address;
         if is_new {

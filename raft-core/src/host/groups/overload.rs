@@ -1,9 +1,10 @@
 //! Keeps hosts that are short of CPU time from multiplying their own work (rule 200).
 //!
 //! Every timeout mistakes a late answer for a lost one: a leader repeats its heartbeat and steps
-//! down, a follower campaigns, and a link ends with all its delegations. Each of these adds to the
-//! queues that have made the answer late. So while the heartbeats of a link are delayed, the host
-//! waits longer and begins less.
+//! down, a follower campaigns, and the link between two hosts ends, which wakes all their idle
+//! groups. Each of these adds to the queues that have made the answer late. So while the heartbeats
+//! of a link are delayed, the host extends its timeouts by an *allowance*, and starts fewer
+//! elections and catch-ups.
 
 use std::time::Duration;
 
@@ -22,8 +23,9 @@ const BACKLOG_TIMEOUTS: u32 = 4;
 const DELAY_GROWTH: u32 = 4;
 
 impl<D: Driver> Groups<D> {
-    /// Before links expire: sets how much longer each waits. This turn has had `received` messages
-    /// of groups.
+    /// Sets each link's allowance, before the links are checked for timeouts. `received` is the
+    /// number of group messages in this iteration of the event loop; a large number suggests a
+    /// backlog.
     pub(super) fn extend_link_timeouts(&mut self, received: usize) {
         let timeout = self.settings.config.election_timeout;
         let for_backlog = match 2 * received >= self.settings.slice {
@@ -31,8 +33,8 @@ impl<D: Driver> Groups<D> {
             false => Duration::ZERO,
         };
         for neighbor in self.neighbors.values_mut() {
-            // A link has no measured delay before it is up, and would never come up if its first
-            // round trip is too slow.
+            // A link has no measured delay before it is up. Give it the largest allowance while the
+            // other host is heard, or it would never come up if its first round trip is too slow.
             let is_heard = neighbor
                 .last_heard
                 .is_some_and(|at| self.now.since(at) < timeout);
@@ -75,7 +77,8 @@ impl<D: Driver> Groups<D> {
             .peer_states
             .iter()
             .filter_map(|peer_state| self.neighbors.get(&peer_state.peer));
-        // A lone node campaigns unless it gets the usual heartbeats.
+        // No allowance if a member is a lone node, because that campaigns unless it gets heartbeats
+        // at the usual rate.
         let has_lone_peer = peers.clone().any(|peer| peer.state() == LinkState::Lone);
         let longest = peers.map(|peer| allowance(peer, timeout)).max();
         let allowance = longest.filter(|_| !has_lone_peer).unwrap_or_default();
@@ -84,8 +87,8 @@ impl<D: Driver> Groups<D> {
     }
 }
 
-/// The further time that an answer of this host may take. Zero unless the usual timeouts are at
-/// risk.
+/// The extra time that an answer from `neighbor` may take. Zero unless the measured delay puts the
+/// usual timeouts at risk.
 fn allowance(neighbor: &Neighbor, timeout: Duration) -> Duration {
     match neighbor.link.is_up() && neighbor.meter.is_delayed(timeout) {
         true => neighbor

@@ -3,9 +3,9 @@
 //! a limited number of permits.
 //!
 //! A replica's election timeout does not take effect by itself. The host suspends it, and queues
-//! the replica. Only a bounded number campaign at once, and those that keep failing share a slow
-//! rate. A replica that has failed and reaches no member is in no queue, so it costs nothing until
-//! a link changes.
+//! the replica. A replica *has its turn* when it leaves its queue. Only a bounded number campaign
+//! at once, and those that keep failing share a slow rate. A replica that has failed and reaches no
+//! member is in no queue, so it costs nothing until a link changes.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use crate::time::Timestamp;
 
 /// After this many election timeouts without a leader, a replica campaigns at the slow rate.
 const FAILURES_MAX: u8 = 3;
-/// A member that has not created its replica is invited again after this many election timeouts.
+/// A member that has not created its replica is asked again to do so (*invited*) after this many
+/// election timeouts.
 const INVITE_TIMEOUTS: u32 = 10;
 /// Rate-limited work may catch up on this much unused time in one burst.
 const SLOW_BURST: Duration = Duration::from_millis(10);
@@ -34,22 +35,26 @@ impl<D: Driver> Groups<D> {
         let Some(due) = due.filter(|due| *due <= self.now) else {
             return;
         };
-        // After a pause of this process the core waits again (rule 62). A lone node relies on
-        // hearing the members of its group.
+        // A timeout that is long overdue means that this process was paused. Leave it to the
+        // consensus core, which then waits again instead of campaigning (rule 62). Nor is the
+        // timeout suspended if a member is a lone node, which relies on hearing the members of its
+        // group.
         let has_overslept = self.now.since(due) >= self.settings.config.election_timeout;
         if hosted
             .peer_states
             .iter()
             .any(|peer_state| self.is_lone_node(peer_state.peer))
         {
-            // The timeout takes effect without a turn, and the replica may have been removed.
+            // This timeout bypasses the queue, so ask here whether the replica has been removed
+            // from its group.
             self.ask_members(hosted);
         } else if !has_overslept {
             hosted.replica.raft_mut().set_election_deadline(None);
         }
     }
 
-    /// Lets the first election timeout begin when the host has started, and has links.
+    /// Suspends a replica's first election timeout until the host has finished starting, and has
+    /// opened its links.
     pub(super) fn delay_first_wait(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft_mut();
         if self.opening > 0 {
@@ -94,22 +99,22 @@ impl<D: Driver> Groups<D> {
             peer_state.delegation != Delegation::Absent
                 && self.link_state(peer_state.peer) != LinkState::Down
         });
-        // A candidate would give up an election that it is about to win.
+        // Do not restart the election of a candidate, which may be about to win.
         if is_ready && raft.bootstraps() && raft.leadership().role != RoleName::Candidate {
             hosted.pace.has_campaigned = true;
             hosted.replica.push_event(Event::CampaignRequested);
         }
     }
 
-    /// At the end of a turn: gives back the permits for work that is over, and queues the work that
-    /// is due.
+    /// At the end of an event loop iteration: returns the replica's permits for work that is over,
+    /// and queues its work that is due.
     pub(super) fn review_pace(&mut self, hosted: &mut Hosted<D::Workers>) {
         let has_absent = hosted
             .peer_states
             .iter()
             .any(|peer_state| peer_state.delegation == Delegation::Absent);
-        // A host that has lost its disk is creating its replica, and has most of its work still to
-        // come.
+        // Keep the permit while a member is still creating its replica, as after the loss of its
+        // disk: most of its catching up is still to come.
         if hosted.pace.round_permit.is_some() && !has_absent && !self.awaits_followers(hosted) {
             (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit, self.now);
         }
@@ -163,7 +168,8 @@ impl<D: Driver> Groups<D> {
         } else if pace.failures < FAILURES_MAX {
             Some(Queue::Elections)
         } else {
-            // A member that is not a voter still has to ask whether it was removed.
+            // Retry even if no quorum is reachable, as long as any member is: a replica that is not
+            // a voter still has to ask whether it was removed.
             let reaches_any = || {
                 hosted
                     .peer_states
@@ -181,8 +187,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Gives a slice of the waiting work its turn. Urgent elections come first, and the other
-    /// queues take turns.
+    /// Starts waiting work, about `Settings::slice` items at most. Urgent elections come first, and
+    /// the other queues are served round robin.
     pub(super) fn serve_queues(&mut self) {
         self.pacing.campaigns.expire(self.now);
         if self.queues_deadline().is_none_or(|due| self.now < due) {
@@ -210,7 +216,7 @@ impl<D: Driver> Groups<D> {
         waiting.map(|queue| self.turn_at(*queue)).min()
     }
 
-    /// The time from which on the first replica in a queue may have its turn.
+    /// The earliest time at which the first replica in `queue` may have its turn.
     fn turn_at(&self, queue: Queue) -> Timestamp {
         let (room, slow) = (self.pacing.campaigns.room_at(), self.pacing.next_slow);
         match queue {
@@ -222,11 +228,12 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    /// Whether the work in `queue` is limited to `retries_per_second`.
     fn is_slow(&self, queue: Queue) -> bool {
         queue == Queue::Retries || (queue == Queue::Handovers && !self.is_draining)
     }
 
-    /// Returns whether a replica of this queue has had its turn.
+    /// Gives the first replica in `queue` its turn, if the limits allow. Returns whether it did.
     fn serve(&mut self, queue: Queue) -> bool {
         let may = self.turn_at(queue) <= self.now;
         let Some(key) = may.then(|| self.pacing.queue(queue).pop_front()).flatten() else {
@@ -256,7 +263,8 @@ impl<D: Driver> Groups<D> {
         true
     }
 
-    /// Returns whether the work was still needed.
+    /// Does the work for which a replica has waited in `queue`. Returns whether it was still
+    /// needed.
     fn take_turn(&mut self, hosted: &mut Hosted<D::Workers>, queue: Queue) -> bool {
         hosted.pace.queued &= !bit(queue);
         let has_worked = match queue {
@@ -273,7 +281,7 @@ impl<D: Driver> Groups<D> {
         // Retries usually fail, and would keep permits from other work. So they need one only under
         // overload, when even their rate may be too much.
         let is_counted = queue != Queue::Retries || self.pacing.campaigns.is_throttled();
-        // An election that cannot reach a quorum sends next to nothing.
+        // An election that cannot reach a quorum sends next to nothing, so it needs no permit.
         if has_worked && is_counted && hosted.replica.raft().reaches_quorum() {
             (self.pacing.campaigns).take(hosted.key, &mut hosted.pace.permit, self.now);
         }
@@ -290,7 +298,7 @@ impl<D: Driver> Groups<D> {
         !absent.is_empty()
     }
 
-    /// Lets a held election timeout take effect.
+    /// Lets a suspended election timeout take effect. Returns false if there is none.
     fn time_out(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
         if !hosted.replica.raft().is_election_held() {
             return false;

@@ -14,6 +14,7 @@ use crate::time::Timestamp;
 /// A pool of permits. Each holder stores the time at which its permit expires.
 #[derive(Debug)]
 pub(super) struct Permits {
+    /// The expiry time of each permit that is held, with the slot index of its holder.
     held: BTreeSet<(Timestamp, usize)>,
     lifetime: Duration,
     /// The current number of permits. One that is returned promptly raises it by one, and any other
@@ -27,7 +28,7 @@ pub(super) struct Permits {
 
 /// There are at least this many permits, unless the limit is lower.
 const COUNT_MIN: usize = 128;
-/// The same under overload.
+/// Under overload, the minimum falls as far as this.
 const OVERLOADED_COUNT_MIN: usize = 4;
 /// A permit counts as returned promptly within its lifetime divided by this.
 const PROMPT_PART: u32 = 4;
@@ -51,7 +52,7 @@ impl Permits {
         self.held.len() < self.count
     }
 
-    /// The time at which to look for room again.
+    /// The time at which a permit may be free: that of the next expiry, or zero if one is free now.
     pub(super) fn room_at(&self) -> Timestamp {
         let first = self.held.first().filter(|_| !self.has_room());
         first.map_or(Timestamp::ZERO, |(expires, _)| *expires)
@@ -85,8 +86,8 @@ impl Permits {
         }
     }
 
-    /// To be called with each regular heartbeat. Overload halves the permits, and they come back
-    /// one at a time.
+    /// To be called with each regular heartbeat between hosts. Overload halves the number of
+    /// permits. Without overload, the minimum rises again by one per call.
     pub(super) fn note_load(&mut self, is_overloaded: bool) {
         if is_overloaded {
             self.min = self.max.min(OVERLOADED_COUNT_MIN).max(self.min / 2);
@@ -97,7 +98,7 @@ impl Permits {
         }
     }
 
-    /// Begins again with the fewest permits.
+    /// Drops to the smallest number of permits at once.
     pub(super) fn throttle(&mut self) {
         self.min = self.max.min(OVERLOADED_COUNT_MIN);
         self.count = self.min;

@@ -10,15 +10,16 @@ use crate::message::{Body, Message, Round};
 use crate::transport::Inbound;
 
 impl<D: Driver> Groups<D> {
-    /// Before a leader's regular heartbeats: passes those that would only carry the commit index to
-    /// the links.
+    /// Runs before a leader sends its regular heartbeats. Each that would only carry the commit
+    /// index becomes a *notice*, a small message within the next heartbeat between the two hosts.
     pub(super) fn relay_commit(&mut self, hosted: &mut Hosted<D::Workers>) {
         for peer in hosted.peer_states.iter().map(|peer_state| peer_state.peer) {
             let Some(neighbor) = self.neighbors.get_mut(&peer) else {
                 continue;
             };
 
-            // Half of the window stays free for the notices that have no other way.
+            // Use only half of the link's window of unacknowledged notices. The rest stays free for
+            // the notices that cannot be replaced by an ordinary message.
             let has_room = neighbor.link.backlog() < self.settings.notices_max / 2;
             if has_room
                 && neighbor.link.is_up()
@@ -40,15 +41,16 @@ impl<D: Driver> Groups<D> {
                 neighbor.link.notify_later(self.now, hosted.group, notice);
 
                 self.links_busy_at = self.now;
-                // Idle links have longer pauses.
+                // An idle link has longer pauses between heartbeats, so bring the next one forward.
                 let soon = self.now + self.settings.config.heartbeat_interval;
                 self.next_heartbeat = self.next_heartbeat.min(soon);
             }
         }
     }
 
-    /// A replica that does not take the heartbeat has had a later one, or its leader learns that
-    /// the delegation is over.
+    /// Gives a relayed heartbeat to the follower. Dropping it is safe if the follower does not want
+    /// it: either it has had a later heartbeat, or it no longer relies on the link, and its leader
+    /// is told so.
     pub(super) fn on_relayed(&mut self, from: NodeId, group: GroupId, relayed: &RelayedHeartbeat) {
         let Some(key) = self.slots.key_of(group) else {
             return;

@@ -1,6 +1,7 @@
 //! The table of a host's replicas. Each group has a numbered [`Slot`], with its stage in the
 //! lifecycle and, while it runs, the replica itself ([`Hosted`]). This file has only data, and
-//! decides nothing.
+//! decides nothing. `groups/mod.rs` defines *origin*, *tombstone*, *catalog*, *link*, *neighbor*,
+//! *host change* and *sweep*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -29,68 +30,74 @@ pub(super) struct Slots<W> {
     slots: Vec<Option<Slot<W>>>,
     free: Vec<ReplicaKey>,
     by_group: BTreeMap<GroupId, ReplicaKey>,
-    /// The groups that have the internal label.
+    /// The internal groups, which store the cluster directory.
     internal: BTreeSet<GroupId>,
-    /// The serial number of the last start.
+    /// The serial number in the latest `ReplicaKey`. Each start of a replica gets a new one.
     serial: u32,
     pub(super) counts: GroupCounts,
 }
 
-/// One group, from the decision to have a replica of it until that is deleted.
+/// The host's data for one group, from the decision to create a replica until that replica is
+/// deleted.
 pub(super) struct Slot<W> {
     pub(super) key: ReplicaKey,
     pub(super) info: GroupInfo,
-    /// The encoded origin. Empty if the record is lost, or is a tombstone.
+    /// The encoded origin. Empty if the group's catalog record is lost, or is a tombstone.
     pub(super) origin: Bytes,
-    /// The same origin while the replica starts and bootstraps, which read it many times. Later it
-    /// would only take memory.
+    /// A decoded copy of `origin`, kept only during the start and the bootstrap, which read it many
+    /// times.
     pub(super) decoded_origin: Option<Box<Origin>>,
     pub(super) stage: Stage<W>,
-    /// Change it by [`Slots::set_state`].
+    /// The state that users see. Change it only by [`Slots::set_state`], which keeps the counts.
     pub(super) state: GroupState,
-    /// The facts about the replica when it last stopped. `None` while it runs, and before.
+    /// The facts for deciding on a deletion, as they were when the replica last stopped. `None`
+    /// while it runs, and before its first run.
     pub(super) facts: Option<Box<ReplicaFacts>>,
     /// The number of starts in a row that have failed, or after which the replica has soon failed.
     pub(super) failed_starts: u8,
     /// The time at which the replica last began to run.
     pub(super) started_at: Timestamp,
-    /// Whether the store may have data of this replica. A new one has only its record until its
-    /// machine has opened.
+    /// Whether the store may have data of this replica. A new replica has only its catalog record
+    /// until its state machine has opened.
     pub(super) is_stored: bool,
-    /// Whether the group was created on this host since it started.
+    /// Whether a caller has created the group on this host since the host started, so that this
+    /// replica starts the first election.
     pub(super) leads_bootstrap: bool,
     /// Whether the host's start waits for this replica.
     pub(super) is_awaited: bool,
     /// Whether the replica starts again when it has stopped.
     pub(super) restarts: bool,
-    /// Whether it is among the leaders that wait in a sweep.
+    /// Whether the replica is queued in `Sweep::leaders`.
     pub(super) awaits_sweep: bool,
     /// Set if the replica is to be deleted when it has stopped, and while it is.
     pub(super) tombstone: Option<Box<Tombstone>>,
     /// What happens to its data, while it has a tombstone.
     pub(super) disposal: Disposal,
-    /// The permit for the creation, from the pool for campaigns.
+    /// The expiry time of the permit that the creation holds in `Pacing::campaigns`.
     pub(super) permit: Option<Timestamp>,
 }
 
+/// Where a replica is in its lifecycle.
 pub(super) enum Stage<W> {
-    /// The creation waits for its turn.
+    /// The creation waits for a permit (see `pacing`).
     Queued,
-    /// The machine is here while the stores are being opened.
+    /// The replica is starting. Holds the opened state machine while the stores are being opened.
     Starting(Option<Box<dyn StateMachine>>),
-    /// `None` while the replica handles an input.
+    /// The replica runs. `None` while it is taken out of the slot to handle an input.
     Running(Option<Box<Hosted<W>>>),
     /// The replica has stopped. The number says how many of its two users, the log and the driver,
     /// still hold its parts.
     Closing(Box<StopReason>, u8),
-    /// With the reason, and whether it has run.
+    /// The replica does not run. Holds the problem as text, and the stop reason if the replica had
+    /// been running.
     Stopped(Box<(String, Option<StopReason>)>),
-    /// The replica is being set aside, or brought back.
+    /// The replica is being saved to a copy before its deletion, or brought back from such a copy.
     Copying,
     /// The tombstone is being stored, and the stores erased.
     Erasing,
+    /// The state machine's files are being deleted.
     DeletingMachine,
-    /// This tombstone is being marked as complete.
+    /// The catalog is recording that the deletion with this tombstone is complete.
     Completing(Box<Tombstone>),
 }
 
@@ -98,36 +105,42 @@ pub(super) enum Stage<W> {
 pub(super) struct Hosted<W> {
     pub(super) key: ReplicaKey,
     pub(super) group: GroupId,
-    /// Whether the group has the internal label, and so no share in the sums that users see.
+    /// Whether the group stores the cluster directory, and so is left out of the totals that users
+    /// see.
     pub(super) is_internal: bool,
     pub(super) epoch: RecoveryEpoch,
     pub(super) replica: Replica,
     pub(super) workers: W,
-    /// The entry of the membership in the origin, and that membership's bootstrap ID.
+    /// The log entry of the membership in the origin. A replica whose own membership is older is
+    /// still catching up.
     pub(super) since: LogId,
+    /// The bootstrap ID in the origin, or the one that the replica has learned to be final since.
     pub(super) founding: Option<FoundingId>,
-    /// The members in the origin, until the replica's own log has them.
+    /// The members in the origin. They are the replica's peers until its own log reaches `since`.
     pub(super) introduced: Vec<Peer>,
     /// One for each other member.
     pub(super) peer_states: Vec<PeerState>,
-    /// The replicas whose label is being compared with this one's, or differs from it. Usually
-    /// none.
+    /// The checks of peers whose replica is being compared with this one, or was found to belong to
+    /// a different group. Usually empty.
     pub(super) identity_checks: Vec<IdentityCheck>,
     /// On a leader: one for each corrupt member that waits for its repair.
     pub(super) quorum_checks: Vec<QuorumCheck>,
+    /// Whether the membership has changed since `peer_states` was updated.
     pub(super) has_new_members: bool,
-    /// Whether the membership in force had this node when the peers were listed.
+    /// Whether this node was a member when `peer_states` was last updated.
     pub(super) is_member: bool,
     /// The last host change that the replica has been told.
     pub(super) host_change: u64,
     pub(super) disk_is_full: bool,
-    /// Its entry in the host's set of deadlines.
+    /// The time under which the replica is listed in `Groups::deadlines`.
     pub(super) due: Option<Timestamp>,
-    /// Whether it is in the host's lists `unsettled` and `touched`.
+    /// Whether the replica is listed in `Groups::unsettled`.
     pub(super) is_unsettled: bool,
+    /// Whether the replica is listed in `Groups::touched`.
     pub(super) is_touched: bool,
-    /// Whether it has had its first timeout, and whether it has announced its stop.
+    /// Whether the consensus core has had its first `TimePassed` event.
     pub(super) has_begun: bool,
+    /// Whether the replica has announced that it stops.
     pub(super) has_resigned: bool,
     pub(super) pace: Pace,
     pub(super) counted: Counted,
@@ -172,16 +185,17 @@ pub(super) struct QuorumCheck {
 pub(super) struct PeerState {
     pub(super) peer: NodeId,
     pub(super) delegation: Delegation,
-    /// Whether the replica is still to be told the address that the other host has stated.
+    /// Whether the replica is still to be told the address that the other host has advertised.
     pub(super) is_new: bool,
-    /// The replica's shares of the sums in its neighbor.
+    /// This and the next two fields are the replica's contributions to the totals in the peer's
+    /// `Neighbor`.
     pub(super) in_flight_bytes: usize,
     pub(super) is_fetching: bool,
     pub(super) sends_snapshot: bool,
 }
 
-/// Whether one of two replicas has delegated its election timer to their hosts' link. It holds for
-/// the link's current generation.
+/// Whether one of two replicas has delegated its election timer to their hosts' link (see
+/// `delegation`). It is reset whenever the link goes down or comes up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delegation {
     None,
@@ -196,12 +210,13 @@ pub(super) enum Delegation {
 /// The state by which a replica's elections, invitations and transfers are paced.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// The election timeouts since a leader was known, or a link changed.
+    /// The number of election timeouts since a leader was known, or a link changed.
     pub(super) failures: u8,
     /// A bit for each queue that the replica is in.
     pub(super) queued: u8,
-    /// Its permits: for a campaign, and for a round of heartbeats in a sweep.
+    /// The expiry time of the replica's permit for an election, a creation or a transfer.
     pub(super) permit: Option<Timestamp>,
+    /// The expiry time of a leader's permit to bring its followers up to date after a host change.
     pub(super) round_permit: Option<Timestamp>,
     /// The time at which absent members are invited again.
     pub(super) invites_at: Option<Timestamp>,
@@ -209,9 +224,9 @@ pub(super) struct Pace {
     pub(super) first_wait: Option<Duration>,
     /// Whether a caller has found no leader since the last election timeout.
     pub(super) has_caller: bool,
-    /// Whether this replica leads the bootstrap of its group, and has requested the election for
-    /// it.
+    /// Whether this replica starts the first election of its new group.
     pub(super) leads_bootstrap: bool,
+    /// Whether it has requested that election.
     pub(super) has_campaigned: bool,
     /// The transfers that the replica may still try, for a drain or a rebalance.
     pub(super) handovers: u8,
@@ -219,7 +234,8 @@ pub(super) struct Pace {
     pub(super) has_allowance: bool,
 }
 
-/// A replica's shares of the host's sums.
+/// What a replica currently contributes to the host's totals. It is kept so that it can be
+/// subtracted again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counted {
     pub(super) leader: Option<NodeId>,
@@ -297,7 +313,8 @@ impl<W> Slots<W> {
         })
     }
 
-    /// Gives the slot a new key, so that nothing of its earlier replica reaches the next one.
+    /// Gives the slot a new key, so that late reports and requests for its earlier replica do not
+    /// reach the next one.
     pub(super) fn renew(&mut self, key: ReplicaKey) -> Option<&mut Slot<W>> {
         let info = &self.get(key)?.info;
         let group = info.id;
@@ -402,7 +419,7 @@ impl<W> Slots<W> {
 }
 
 impl<W> Slot<W> {
-    /// The default origin if the record is lost, or is a tombstone.
+    /// The replica's origin. The default value if the catalog record is lost, or is a tombstone.
     pub(super) fn read_origin(&self) -> Origin {
         match &self.decoded_origin {
             Some(origin) => Origin::clone(origin),
@@ -410,7 +427,8 @@ impl<W> Slot<W> {
         }
     }
 
-    /// Whether the replica waits to learn its label.
+    /// Whether the catalog record is lost, so that the replica cannot start until a member tells it
+    /// the group's label.
     pub(super) fn has_lost_record(&self) -> bool {
         self.is_stored && self.origin.is_empty() && self.tombstone.is_none()
     }
@@ -427,7 +445,8 @@ impl<W> Hosted<W> {
     /// Whether the stores have no more than an initial membership.
     pub(super) fn has_no_data(&self) -> bool {
         let raft = self.replica.raft();
-        // A lone node may bootstrap from a backup. A host creates a group without a state.
+        // A snapshot counts as data, because a lone node may have bootstrapped from a backup. The
+        // exception is a group that is still as a host has created it, which is always empty.
         let is_as_created = self.since == INITIAL && self.founding().is_none();
         raft.history().last.id.index <= INITIAL.index && (is_as_created || !raft.has_snapshot())
     }
@@ -439,7 +458,8 @@ impl<W> Hosted<W> {
                 .iter()
                 .any(|peer_state| peer_state.peer == peer)
         };
-        // Two followers exchange no messages, so one would never learn that the other was replaced.
+        // Count only peers that this replica exchanges messages with. Two followers exchange none,
+        // so one would never learn that the other's replica has been replaced.
         let is_in_contact = |peer| {
             let now = self.replica.raft().leadership();
             now.role == RoleName::Leader || now.leader.is_none_or(|it| it == peer)

@@ -14,6 +14,7 @@ use crate::id::GroupId;
 use crate::store::SpaceUse;
 use crate::time::Timestamp;
 
+/// The shortest time between two checks that the event loop asks for.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The pause doubles this often while checks do not help, as when other programs have filled the
 /// disk.
@@ -39,7 +40,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The store was checked, and has named the groups that keep it above its limit.
+    /// Handles the result of a check of the store's size. `oldest` are the groups whose logs keep
+    /// the store above its limit.
     pub(super) fn on_space_checked(&mut self, oldest: &[GroupId]) {
         let was_asked = std::mem::take(&mut self.space.is_checking);
         self.space.is_settled = was_asked && oldest.is_empty();
@@ -47,8 +49,9 @@ impl<D: Driver> Groups<D> {
             true => DOUBLINGS_MAX.min(self.space.doublings + 1),
             false => 0,
         };
-        // Commits release space as they go. A follower's full disk needs more, however much it
-        // writes.
+        // A check that the log thread has made by itself postpones the next one, because ordinary
+        // writes release space as they go. That is not enough on a full disk, where a follower
+        // needs the requested checks however much it writes.
         if was_asked || !self.disk.is_full {
             self.space.checked_at = self.now;
         }
@@ -59,13 +62,14 @@ impl<D: Driver> Groups<D> {
         } else if self.has_too_many_entries() && self.pacing.waiting(Queue::Compactions) == 0 {
             let keys = (0..self.slots.capacity()).filter_map(|index| self.slots.key_at(index));
             *self.pacing.queue(Queue::Compactions) = keys.collect();
-            // The logs that stay take half of the limit at most, so this is rare.
+            // Each replica may keep half of an equal share. The remaining logs then take at most
+            // half of the limit, so this pass over all replicas is rare.
             let replicas = self.slots.len().max(1) as u64;
             self.space.share_bytes = self.settings.limits.log_bytes_max / 2 / replicas;
         }
     }
 
-    /// A lone node keeps no sums.
+    /// The size of the entries in all logs. A lone node keeps no totals, so its replica is asked.
     fn entry_bytes(&self) -> u64 {
         let lone = self.lone.and_then(|key| self.slots.get(key)?.hosted());
         lone.map_or(self.sums.log_bytes, |hosted| {

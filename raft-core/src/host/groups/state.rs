@@ -1,5 +1,6 @@
 //! [`Groups`], the state of all groups of a host. This file has only the data. The other files of
-//! this folder have the functions, one file for each concern.
+//! this folder have the functions, one file for each concern. `groups/mod.rs` defines the terms,
+//! such as *turn*, *link*, *host change* and *sweep*.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -42,51 +43,59 @@ pub struct Groups<D: Driver> {
     /// Does the I/O.
     pub driver: D,
     pub(super) settings: Settings,
-    /// A lone node has one replica, and neither links nor a catalog. Nothing of it is paced.
+    /// The key of the only replica, if this is a lone node. A lone node has neither links nor a
+    /// catalog, and its elections are never queued.
     pub(super) lone: Option<ReplicaKey>,
     pub(super) now: Timestamp,
     pub(super) rng: Pcg64Mcg,
     pub(super) slots: Slots<D::Workers>,
+    /// The records of the replicas whose deletion is complete.
     pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
+    /// The copies that are kept of deleted replicas.
     pub(super) copies: CopyIndex,
+    /// The unfinished starts, repairs and destructions.
     pub(super) agenda: Agenda,
     pub(super) comparisons: Comparisons,
-    /// The number of stored replicas that the start still waits for. Until it is zero the host has
-    /// no links.
+    /// The number of stored replicas that the host's start still waits for. Until it is zero the
+    /// host has no links.
     pub(super) opening: usize,
 
-    /// The replicas that have had input since they last [settled](Self::settle), and those that
-    /// have had input in this turn.
+    /// The replicas that have had input since they last [settled](Self::settle), that is, did all
+    /// the work that needs no thread.
     pub(super) unsettled: VecDeque<ReplicaKey>,
+    /// The replicas that have had input in this turn.
     pub(super) touched: Vec<ReplicaKey>,
-    /// The replicas that return to both lists after the inputs of this turn.
+    /// The replicas that `finish_some` has skipped because a timeout is due. They return to
+    /// `unsettled` and `touched` after the last input of this turn.
     pub(super) postponed: Vec<ReplicaKey>,
     /// The deadline of each replica that has one. Idle replicas have none.
     pub(super) deadlines: BTreeSet<(Timestamp, ReplicaKey)>,
-    /// The buffers of the replica that handles an input, so that idle ones need none.
+    /// Buffers that are lent to whichever replica handles an input, so that idle replicas need
+    /// none.
     pub(super) queues: Option<Box<Queues>>,
     pub(super) effects: Effects,
 
     pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
-    /// The address that each host has stated, and the host change in which that changed. A host
-    /// states it only when it connects, which may be long before it is a neighbor.
+    /// The address that each host has advertised, and the value of `host_change` when that changed.
+    /// A host advertises it only when it connects, which may be long before it is a neighbor.
     pub(super) stated: BTreeMap<NodeId, (String, u64)>,
-    /// The address that each lone node has stated in its group. Its connection may outlast a
-    /// restart of the replica.
+    /// The address that each lone node has advertised in its group. It is kept here because the
+    /// node's connection may outlast a restart of this host's replica.
     pub(super) stated_by_lone: BTreeMap<(GroupId, NodeId), String>,
     /// The hosts that were reported as too old, and have sent no valid heartbeat since.
     pub(super) old_hosts: BTreeSet<NodeId>,
     pub(super) next_heartbeat: Timestamp,
     /// The time at which a link last changed, or carried a notice.
     pub(super) links_busy_at: Timestamp,
+    /// Whether the driver must be told the neighbors' addresses again.
     pub(super) has_new_addresses: bool,
-    /// The number of messages of groups in this turn.
+    /// The number of group messages received in this turn.
     pub(super) received: usize,
     /// Whether messages queue up on any link.
     pub(super) is_overloaded: bool,
 
-    /// Rises with each change that concerns many replicas. A sweep tells them, and so does their
-    /// next input.
+    /// A counter that rises with each change that concerns many replicas. A replica with a lower
+    /// `Hosted::host_change` is brought up to date by the sweep, or before its next input.
     pub(super) host_change: u64,
     pub(super) sweep: Sweep,
     pub(super) pacing: Pacing,
@@ -94,20 +103,20 @@ pub struct Groups<D: Driver> {
     pub(super) space: SpaceChecks,
     pub(super) sums: Sums,
     pub(super) verdicts: Verdicts,
-    /// `None` unless a layer above the host follows its changes.
+    /// The changes that `raft-cluster` has not fetched yet. `None` unless it follows this host.
     pub(super) changes: Option<Changes>,
     /// The number of groups that each node leads, as far as the replicas know.
     pub(super) leaders: BTreeMap<NodeId, usize>,
     pub(super) is_draining: bool,
-    /// The host change of the last drain or rebalance.
+    /// The value of `host_change` at the last rebalance.
     pub(super) handover_change: u64,
-    /// The time at which a host that shuts down stops at the latest.
+    /// During a shutdown: the time at which the host stops even if it still leads groups.
     pub(super) leaves_at: Option<Timestamp>,
     pub(super) stop: Option<StopReason>,
 
     pub(super) counters: HostCounters,
     pub(super) latencies: SharedLatencies,
-    /// The counters in the last summary in the log, and its time.
+    /// The counters as of the last summary line that was logged, and the time of that line.
     pub(super) logged: (HostCounters, Timestamp),
 }
 
@@ -125,7 +134,7 @@ pub struct Settings {
     pub hooks: HookSlot,
     /// The form of the transport's addresses.
     pub address_form: AddressForm,
-    /// The address at which others reach this host, if its settings say so.
+    /// The address that this host advertises to others, if one is configured.
     pub stated_address: Option<String>,
     /// The largest number of notices to one host that are sent and not acknowledged.
     pub notices_max: usize,
@@ -133,50 +142,52 @@ pub struct Settings {
     pub slice: usize,
     /// [`Groups::finish_some`] acts once this many replicas have had input.
     pub finished_together: usize,
-    /// Set if the host keeps track of builds.
+    /// Set if the host records which builds of the program have applied its entries.
     pub(crate) ledger: Option<Arc<BuildLedger>>,
 }
 
-/// The changes since the last survey.
+/// The groups that have changed since `raft-cluster` last called `survey`, and the signal that
+/// wakes it.
 #[derive(Debug)]
 pub(super) struct Changes {
     pub(super) signal: Arc<Notify>,
     pub(super) groups: BTreeSet<GroupId>,
 }
 
-/// The scheduled comparisons of the groups that this host leads.
+/// The scheduled verifications of the groups that this host leads (see `comparisons`).
 #[derive(Debug, Default)]
 pub(super) struct Comparisons {
     pub(super) queue: VecDeque<ReplicaKey>,
-    /// The replica whose comparison has begun last, until its cost is known.
+    /// The replica whose comparison began last, until it reports how long that took.
     pub(super) current: Option<ReplicaKey>,
-    /// No comparison begins earlier.
+    /// The earliest time at which the next comparison may begin.
     pub(super) free_at: Timestamp,
 }
 
 /// A walk over all slots, in slices.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
+    /// The index of the slot that was visited last.
     pub(super) next: usize,
-    /// The number of slots until all have been visited since the last host change.
+    /// The number of slots that are still to be visited since the last host change.
     pub(super) left: usize,
-    /// The number of slots that `left` allows for.
+    /// The size of the slot table when `left` was computed, to detect slots that were added since.
     pub(super) slots: usize,
-    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places
-    /// if further changes come.
+    /// The slot indexes of the leaders that the sweep has reached, and that wait for a permit. They
+    /// keep their places if further host changes come.
     pub(super) leaders: VecDeque<usize>,
 }
 
-/// The work that waits for its turn.
+/// The queues and permits that limit how much work starts at once (see `pacing`).
 #[derive(Debug)]
 pub(super) struct Pacing {
-    /// By [`Queue`].
+    /// The waiting replicas, indexed by [`Queue`].
     pub(super) queues: [VecDeque<ReplicaKey>; 6],
-    /// For elections, creations and transfers.
+    /// The permits for elections, creations and leadership transfers.
     pub(super) campaigns: Permits,
-    /// For leaders that a sweep has made send heartbeats.
+    /// The permits for leaders that bring their followers up to date after a host change.
     pub(super) rounds: Permits,
-    /// The time from which on the next slow work may be done.
+    /// The earliest time for the next work that is limited to `retries_per_second`.
     pub(super) next_slow: Timestamp,
 }
 
@@ -190,6 +201,7 @@ pub(super) enum Queue {
     Handovers,
     /// Elections that have failed, and repeated invitations.
     Retries,
+    /// Replicas that should purge their logs to free space.
     Compactions,
 }
 
@@ -199,13 +211,14 @@ pub(super) struct DiskState {
     pub(super) is_full: bool,
     pub(super) free: u64,
     pub(super) is_stalled: bool,
-    /// The time of the last commit or fsync, or since which a write waits.
+    /// The time of the store's last commit or fsync, or the time at which a write began to wait, if
+    /// that is later.
     pub(super) progressed: Timestamp,
     /// The time of the last fsync that the store has reported.
     pub(super) fsynced: Timestamp,
     /// The number of jobs that wait for the disk on behalf of replicas that start or are deleted.
     pub(super) awaited_jobs: usize,
-    /// The time at which the last of those jobs was done, or since which one waits.
+    /// As `progressed`, for those jobs.
     pub(super) jobs_progressed: Timestamp,
 }
 
@@ -229,7 +242,9 @@ pub(super) struct Sums {
     pub(super) unapplied: SharedBytes,
     pub(super) cached: SharedBytes,
     pub(super) log_bytes: u64,
+    /// The number of replicas that wait for a write to their log.
     pub(super) writing: usize,
+    /// The number of replicas that are transferring their leadership.
     pub(super) handing_over: usize,
     /// The transfers that were begun for the last drain or rebalance.
     pub(super) handovers: usize,
@@ -239,7 +254,7 @@ pub(super) struct Sums {
 #[derive(Debug, Default)]
 pub(super) struct SharedBytes {
     pub(super) bytes: usize,
-    /// The number of replicas that have any.
+    /// The number of replicas that use any bytes.
     pub(super) users: usize,
 }
 
@@ -349,7 +364,7 @@ impl Pacing {
 }
 
 impl SharedBytes {
-    /// A replica that had `former` bytes has `bytes` now.
+    /// Records that a replica's use has changed from `former` to `bytes`.
     pub(super) fn change(&mut self, former: usize, bytes: usize) {
         self.bytes = self.bytes - former + bytes;
         self.users = self.users - usize::from(former > 0) + usize::from(bytes > 0);

@@ -1,6 +1,6 @@
-//! One turn of the event loop: give each replica its input, let it settle, and collect the results.
-//! All input reaches a replica through [`Groups::visit`], which also keeps a panic from stopping
-//! the other groups.
+//! One *turn* (iteration) of the event loop: give each replica its input, let it *settle* (do all
+//! its work that needs no thread), and collect the results. All input reaches a replica through
+//! [`Groups::visit`], which also keeps a panic from stopping the other groups.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -22,9 +22,9 @@ impl<D: Driver> Groups<D> {
         self.now = self.now.max(now);
     }
 
-    /// Between two inputs: ends the turn of the replicas that have had input, if there are enough
-    /// of them. They are still in the processor's cache, which has no room for those of a whole
-    /// turn.
+    /// Call this between two inputs. Once enough replicas have had input, it ends their turn early,
+    /// while their data is still in the CPU cache. The cache has no room for the replicas of a
+    /// whole turn.
     #[inline]
     pub fn finish_some(&mut self) {
         if self.touched.len() >= self.settings.finished_together {
@@ -33,12 +33,13 @@ impl<D: Driver> Groups<D> {
     }
 
     fn finish_early(&mut self, key: ReplicaKey) {
-        // It is nearly always the first one.
+        // The linear search is cheap, because the key is nearly always the first one.
         if let Some(position) = self.unsettled.iter().position(|other| *other == key) {
             self.unsettled.remove(position);
         }
 
-        // No timeout takes effect before the last input of the turn, which may be the awaited one.
+        // Postpone a replica whose timeout is due: a later input of this turn may be the message
+        // that it is waiting for.
         let due = self.slots.get(key).and_then(|slot| slot.hosted()?.due);
         if due.is_some_and(|due| due <= self.now) {
             return self.postponed.push(key);
@@ -48,7 +49,8 @@ impl<D: Driver> Groups<D> {
         self.end_turn_of(key);
     }
 
-    /// Does a slice of the work that is due. Call it once in each turn, after the inputs.
+    /// Does the timed and queued work that is due, at most `Settings::slice` items of each kind.
+    /// Call it once in each turn, after the inputs.
     pub fn wake(&mut self) {
         self.counters.wake_ups += 1;
         if self.lone.is_none() {
@@ -98,12 +100,13 @@ impl<D: Driver> Groups<D> {
             end(groups, hosted);
         });
         if settled.is_none() {
-            // After a panic the replica stops.
+            // The replica has panicked before `end` ran, so run that now to announce its stop.
             self.enter(key, end);
         }
     }
 
-    /// Ends the turn of each replica that has had input, and sends the notices.
+    /// Ends the turn of each replica that has had input, and sends the heartbeats and notices that
+    /// are due to other hosts.
     pub fn end_turn(&mut self) {
         self.drain_touched(Self::end_turn_of);
 
@@ -114,7 +117,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Replicas that `each` touches are in the list again afterwards.
+    /// Empties `touched`, and calls `each` for every replica in it. Replicas that `each` touches
+    /// are in the list again afterwards.
     fn drain_touched(&mut self, each: impl Fn(&mut Self, ReplicaKey)) {
         let mut touched = std::mem::take(&mut self.touched);
         for key in touched.drain(..) {
@@ -137,7 +141,8 @@ impl<D: Driver> Groups<D> {
         match has_resigned {
             Some(true) => self.close(key),
             Some(false) => {}
-            // It may have panicked.
+            // The replica may have panicked. A visit puts it on the lists again, so that it is
+            // stopped and closed.
             None => drop(self.visit(key, |_, _| ())),
         }
     }
@@ -193,7 +198,7 @@ impl<D: Driver> Groups<D> {
         })
     }
 
-    /// Makes the replica settle, and take part in the end of the turn.
+    /// Puts the replica on the lists of those that must settle, and whose turn must be ended.
     pub(super) fn touch(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !std::mem::replace(&mut hosted.is_unsettled, true) {
             self.unsettled.push_back(hosted.key);
@@ -203,7 +208,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Works on a running replica. A panic stops only that one.
+    /// Runs `work` on a running replica, without the bookkeeping of `visit`. A panic stops only
+    /// that replica. `None` if it does not run, or panics.
     #[inline]
     pub(super) fn enter<T>(
         &mut self,
@@ -213,7 +219,7 @@ impl<D: Driver> Groups<D> {
         let mut hosted = self.slots.take(key)?;
         hosted.replica.begin_input(self.now, &mut self.queues);
         hosted.replica.raft_mut().note_fsync(self.disk.fsynced);
-        // After a panic the replica takes no further step.
+        // `AssertUnwindSafe` holds, because a replica that has panicked is stopped.
         let done = catch_unwind(AssertUnwindSafe(|| {
             let result = work(self, &mut hosted);
             self.advance(&mut hosted);
@@ -231,7 +237,7 @@ impl<D: Driver> Groups<D> {
         done.ok()
     }
 
-    /// Steps the core until the last input is handled, and performs the outputs.
+    /// Feeds the replica's pending events to the consensus core, and performs the outputs.
     #[inline]
     pub(super) fn advance(&mut self, hosted: &mut Hosted<D::Workers>) {
         if hosted.replica.has_work() {
@@ -260,7 +266,7 @@ impl<D: Driver> Groups<D> {
                 self.counters.writes += 1;
                 return self.driver.log(LogJob::Write(hosted.key, write));
             }
-            // A lone node has no neighbors, so it holds none back.
+            // On a lone node, `throttle` holds nothing back, because there are no neighbors.
             Output::SendSnapshot(ref delivery) => {
                 return self.throttle(hosted, delivery.to.id, output);
             }
@@ -271,7 +277,7 @@ impl<D: Driver> Groups<D> {
             _ if self.lone.is_some() => {}
             Output::Send(message) => return self.send(hosted, message),
             Output::Members(_) => return hosted.has_new_members = true,
-            // The heartbeats of the link make the connections.
+            // A host ignores this, because the heartbeats between hosts open the connections.
             Output::Connect(_) => return,
             Output::Fetch(ref fetch) => {
                 if let Reader::Peer(to) = fetch.reader {
@@ -309,7 +315,7 @@ impl<D: Driver> Groups<D> {
         }
 
         if !std::mem::replace(&mut hosted.has_begun, true) {
-            // The core may have something to do already.
+            // A replica that has just started may have work before any input arrives.
             hosted.replica.push_event(Event::TimePassed);
         }
         hosted.replica.flush();
@@ -319,7 +325,8 @@ impl<D: Driver> Groups<D> {
             self.relay_commit(hosted);
         }
         if hosted.replica.snapshot_failure().is_some() {
-            // Its retry may wait for room, and an idle replica has no other news of the disk.
+            // The retry of a failed snapshot may wait for disk space, and an idle replica would not
+            // otherwise learn that there is some.
             hosted.replica.note_free_bytes(self.driver.free_bytes());
         }
         hosted.replica.wake();
@@ -342,8 +349,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The record of a fault goes to the log now, and the callers learn of the stop at the end of
-    /// the turn.
+    /// If the replica has decided to stop, publishes that once. The record of a fault, if there is
+    /// one, goes to the log now, and the callers learn of the stop at the end of the turn.
     pub(super) fn resign_if_stopped(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.has_resigned
             && let Some(reason) = hosted.replica.stop_reason().cloned()
@@ -371,7 +378,8 @@ impl<D: Driver> Groups<D> {
         self.review_comparison(hosted);
         hosted.replica.end_turn();
         self.advance(hosted);
-        // Held proposals may have expired just now.
+        // Count again, because proposals that the replica was holding back may have expired just
+        // now.
         if self.lone.is_none() {
             self.count_unapplied(hosted);
         }
@@ -380,7 +388,8 @@ impl<D: Driver> Groups<D> {
         }
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
 
-        // A slow machine gives no input by which the verdict would notice it.
+        // Wake the replica when its state machine would begin to count as slow. A slow machine
+        // produces no input that would update the health verdict.
         let slow_at = hosted
             .replica
             .raft()
@@ -396,8 +405,8 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn set_deadline(&mut self, hosted: &mut Hosted<D::Workers>, due: Option<Timestamp>) {
-        // A follower's deadline moves with every message. One that is too early costs only a visit,
-        // and is rarely reached.
+        // Keep a distant deadline if the new one is later. A follower's deadline moves with every
+        // message, and one that is too early costs only a visit, and is rarely reached.
         let far = self.now + self.settings.config.election_timeout / 2;
         if hosted.due > Some(far) && hosted.due <= due {
             return;

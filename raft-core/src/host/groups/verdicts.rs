@@ -1,4 +1,5 @@
-//! Stores the health verdicts of a host's replicas, and their sums. `health` makes the verdicts.
+//! Stores the health *verdicts* of a host's replicas (the findings of the health check for each),
+//! and their totals. `health` makes the verdicts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ pub(super) struct ReplicaVerdict {
     pub(super) is_known: bool,
     /// A bit for each [`Finding`].
     findings: u32,
-    /// `None` unless the replica leads.
+    /// How many more voters may fail before the group loses its quorum. `None` unless the replica
+    /// leads.
     pub(super) tolerance: Option<u8>,
     /// Whether the replica has had its leader's committed entries at any time since it started.
     pub(super) has_the_log: bool,
@@ -22,22 +24,27 @@ pub(super) struct ReplicaVerdict {
     pub(super) can_serve: bool,
 }
 
-/// The sums, and the details of the groups that have a problem. A healthy group needs no memory
-/// here.
+/// The totals over all verdicts, and the details of the groups that have a problem. A healthy group
+/// needs no memory here.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
+    /// The number of replicas that have a verdict.
     known: usize,
+    /// The number of replicas that answer clients.
     serving: usize,
     findings: BTreeMap<Finding, usize>,
+    /// For each `ReplicaVerdict::tolerance`, the number of leaders that have it.
     tolerances: BTreeMap<u8, usize>,
+    /// For a member and the name of a fault, the number of groups in which the member has it.
     fault_sums: BTreeMap<(NodeId, &'static str), usize>,
     faults: BTreeMap<GroupId, Vec<(NodeId, Fault)>>,
     /// The groups with the finding [`Finding::Healed`].
     pub(super) healed: BTreeSet<GroupId>,
     /// The groups with the finding [`Finding::FailedSnapshot`].
     pub(super) failed_snapshots: BTreeSet<GroupId>,
-    /// For unready replicas: the members that have said that they run no replica, each with the
-    /// host change in which its link came up. The statement ends with that link.
+    /// For unready replicas: the members that have said that they run no replica. Each has the
+    /// value of `Neighbor::changed` at that time, because the statement is valid only until the
+    /// link changes.
     pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
     /// The last condition of each host whose link is up.
     pub(super) peers: BTreeMap<NodeId, HostCondition>,
@@ -102,7 +109,8 @@ impl Verdicts {
         self.faults.get(&group).map_or(&[], Vec::as_slice)
     }
 
-    /// The condition of this host, for one that shares this many groups with it.
+    /// This host's condition, for the heartbeat to a host that shares `shared_groups` groups with
+    /// it.
     pub(super) fn condition(&self, shared_groups: usize, disk_is_full: bool) -> HostCondition {
         HostCondition {
             shared_groups: u32::try_from(shared_groups).unwrap_or(u32::MAX),

@@ -3,7 +3,7 @@
 //!
 //! Each heartbeat has its sender's time. The other host echoes the last such time, advanced by how
 //! long it has kept it. So the clocks need not agree, and the measure includes the sockets, the
-//! inboxes and the turns of both hosts.
+//! inboxes and the event loops of both hosts.
 
 use std::time::Duration;
 
@@ -14,11 +14,12 @@ use crate::time::Timestamp;
 pub(crate) struct DelayMeter {
     /// The time in the other host's last heartbeat, and the time at which that was handled.
     heard: Option<(u64, Timestamp)>,
-    /// The time since which the link is up here, while the other host has not handled any heartbeat
-    /// that counts.
+    /// The time at which the link came up on this side, while the other host has not echoed any
+    /// time yet.
     unanswered_since: Option<Timestamp>,
-    /// The last round trip and the shortest one, in milliseconds.
+    /// The last round trip, in milliseconds.
     last: u64,
+    /// The shortest round trip so far, in milliseconds, which estimates the network's latency.
     shortest: Option<u64>,
 }
 
@@ -26,20 +27,22 @@ impl DelayMeter {
     /// The last round trip, without the part that the network always takes. Zero if the other
     /// host's build sends no times.
     pub(crate) fn delay(&self, timeout: Duration) -> Duration {
-        // A host that starts during an overload has seen no round trip without queues.
+        // Cap the estimate, because a host that starts during an overload has seen no round trip
+        // without queues.
         let network = self.shortest.unwrap_or(0).min(millis(timeout / 2));
         Duration::from_millis(self.last.saturating_sub(network))
     }
 
-    /// Whether the delay puts this election timeout at risk. After the end of the link, whether it
-    /// did then.
+    /// Whether the delay exceeds half of the election timeout `timeout`. After the link has ended,
+    /// this reflects the last measurement.
     pub(crate) fn is_delayed(&self, timeout: Duration) -> bool {
         self.delay(timeout) > timeout / 2
     }
 
+    /// Fills in the time and the echo of an outgoing heartbeat.
     pub(crate) fn stamp(&self, now: Timestamp, timeout: Duration, heartbeat: &mut HostHeartbeat) {
-        // The pause between heartbeats is shorter than this. After it, the next one waits in a
-        // queue.
+        // Heartbeats arrive more often than this. If the last one is older, the next one is waiting
+        // in a queue, and that time must count as delay.
         let kept_max = timeout / 2;
         let advanced =
             |(time, at): (u64, Timestamp)| time.saturating_add(millis(now.since(at).min(kept_max)));
@@ -47,7 +50,7 @@ impl DelayMeter {
         heartbeat.echo = self.heard.map(advanced);
     }
 
-    /// Takes a heartbeat that counts.
+    /// Updates the measurement from a heartbeat that the link has accepted.
     pub(crate) fn hear(&mut self, now: Timestamp, heartbeat: &HostHeartbeat) {
         self.heard = heartbeat.time.map(|time| (time, now));
         if let Some(echo) = heartbeat.echo {
@@ -58,13 +61,14 @@ impl DelayMeter {
             );
             self.unanswered_since = None;
         } else if heartbeat.time.is_some() {
-            // The first round trip is still under way. A link that has just come up has the most
-            // traffic.
+            // The first round trip is still under way. Use the time so far, because a link that has
+            // just come up has the most traffic.
             self.last = millis(now.since(*self.unanswered_since.get_or_insert(now)));
         }
     }
 
-    /// The link has ended, so the other host may come back with a different clock.
+    /// Forgets the other host's time when the link has ended, because that host may come back with
+    /// a different clock.
     pub(crate) fn forget_peer(&mut self) {
         self.heard = None;
         self.unanswered_since = None;

@@ -2,10 +2,10 @@
 //! share, and it delivers their *notices*: small messages about single groups, reliably and in
 //! order. It has no I/O, and stores nothing.
 //!
-//! Each end has a random *boot ID*. A heartbeat *counts* if its round is new and it names the
-//! receiver's boot ID, because it then shows that both directions work. A *generation* is like one
-//! connection: the link is *up* from the first heartbeat that counts until the generation ends. A
-//! host ends the generation, and begins a greater one, in these cases:
+//! Each end has a random *boot ID*. A heartbeat *counts* if its round (a sequence number) is new
+//! and it names the receiver's boot ID, because it then shows that both directions work. A
+//! *generation* is like one connection: the link is *up* from the first heartbeat that counts until
+//! the generation ends. A host ends the generation, and begins a greater one, in these cases:
 //!
 //! - It has heard the other host in this generation, and no heartbeat has counted for an election
 //!   timeout.
@@ -32,7 +32,9 @@ use crate::time::Timestamp;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Link {
+    /// This end's boot ID.
     boot: u64,
+    /// The round of the last heartbeat that was sent.
     round: u64,
     limits: LinkLimits,
     generation: Generation,
@@ -48,7 +50,7 @@ pub(crate) struct LinkLimits {
     pub(crate) election_timeout: Duration,
     /// The largest number of notices that are sent and not acknowledged.
     pub(crate) window: usize,
-    /// The largest number of notices that wait.
+    /// The generation ends if more notices than this are queued or unacknowledged.
     pub(crate) backlog: usize,
 }
 
@@ -62,19 +64,20 @@ struct Generation {
     /// The time at which the generation ends unless a heartbeat counts. `None` until the other host
     /// is heard.
     expires: Option<Timestamp>,
-    /// Whether that time was moved for a pause of this host, since the last heartbeat that counted.
+    /// Whether `allow_for_pause` has extended `expires` since the last heartbeat that counted.
     has_had_grace: bool,
-    /// Whether a connection has broken since then.
+    /// Whether a connection has broken since the last heartbeat that counted.
     is_in_doubt: bool,
     /// The notices that are not acknowledged.
     waiting: VecDeque<(GroupId, Notice)>,
-    /// The number of notices before those.
+    /// The number of notices that were acknowledged, and so precede `waiting`.
     acknowledged: u64,
     /// The number of waiting notices that were sent.
     sent: usize,
     /// The number of notices at the end of `waiting` that cause no heartbeat by themselves.
     unhurried: usize,
-    /// The time of the last acknowledgement, or since which a notice waits.
+    /// The time of the last acknowledgement, or at which `waiting` ceased to be empty, if that is
+    /// later.
     progressed: Timestamp,
     /// The number of notices from the other host that were handled.
     received: u64,
@@ -82,7 +85,8 @@ struct Generation {
 
 /// The size of the notices in one heartbeat. A larger notice travels alone.
 const NOTICE_BYTES_MAX: usize = 64 << 10;
-/// This many notices are worth a heartbeat, even if they could wait.
+/// Once this many notices from `notify_later` are queued, a heartbeat is sent without waiting for
+/// the regular one.
 const UNHURRIED_MAX: usize = 256;
 
 impl Link {
@@ -174,7 +178,8 @@ impl Link {
         generation.acknowledge(now, heartbeat.acknowledged);
         self.owes_heartbeat |= !notices.is_empty();
 
-        // After a gap nothing is handled. The sender repeats its notices from the gap on.
+        // Skip the notices that were handled already. If some are missing before these, handle
+        // none: the sender repeats its notices from the gap on.
         let repeated = generation.received.checked_sub(heartbeat.first);
         let repeated = repeated.and_then(|count| usize::try_from(count).ok());
         heartbeat.notices = notices.split_off(repeated.unwrap_or(usize::MAX).min(notices.len()));
@@ -182,8 +187,8 @@ impl Link {
         true
     }
 
-    /// A connection has broken, which is the first sign that a process has died. The other host
-    /// must answer soon.
+    /// Shortens the timeout to two heartbeat intervals, and asks the other host to answer at once.
+    /// Called when a connection has broken, which is the first sign that a process has died.
     pub(crate) fn doubt(&mut self, now: Timestamp) {
         let generation = &mut self.generation;
         if generation.is_up && !std::mem::replace(&mut generation.is_in_doubt, true) {
@@ -193,9 +198,9 @@ impl Link {
         }
     }
 
-    /// This host has not run for a while, so heartbeats may wait in its inbox (rule 62). A host
-    /// that is always late must still notice a failure, so this works once for each heartbeat that
-    /// counts.
+    /// Extends the timeouts after this host's process was paused, because heartbeats may be waiting
+    /// in its inbox, and a pause must not cause elections (rule 62). A host that is always late
+    /// must still notice a failure, so this works only once for each heartbeat that counts.
     pub(crate) fn allow_for_pause(&mut self, now: Timestamp) {
         let (generation, later) = (
             &mut self.generation,
@@ -234,7 +239,7 @@ impl Link {
         }
     }
 
-    /// It is time for a regular heartbeat. It repeats the notices if they seem lost.
+    /// Schedules a regular heartbeat, which repeats the unacknowledged notices if they seem lost.
     pub(crate) fn tick(&mut self, now: Timestamp) {
         self.owes_heartbeat = true;
         if now.since(self.generation.progressed) >= self.limits.heartbeat_interval {
@@ -304,7 +309,7 @@ impl Generation {
             (self.sent, self.progressed) = (self.sent.saturating_sub(count), now);
         }
         if self.waiting.is_empty() {
-            // A storm may have needed megabytes.
+            // Free the buffer, which a burst of notices may have grown to megabytes.
             self.waiting.shrink_to(16);
         }
     }

@@ -1,5 +1,6 @@
 //! The messages between two hosts: the heartbeat of their link, and the notices about single groups
-//! that it carries. Their encoding by [`crate::codec`] is part of protocol 4.
+//! that it carries. Their encoding by [`crate::codec`] is part of protocol 4. `link/mod.rs` defines
+//! *boot ID* and *generation*.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,8 +15,7 @@ use crate::message::Acknowledged;
 /// Shows that a host is alive, and carries its notices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct HostHeartbeat {
-    /// A random number for the sender's end of the link. It changes when the sender forgets the
-    /// link.
+    /// The sender's boot ID: a random number that changes when the sender forgets the link.
     pub(crate) boot: u64,
     pub(crate) generation: u64,
     /// Rises with every heartbeat.
@@ -42,8 +42,8 @@ pub(crate) struct HostHeartbeat {
     pub(crate) echo: Option<u64>,
 }
 
-/// The facts about the sender that the receiver needs for its health verdict. Nothing else depends
-/// on them.
+/// The facts about the sender that the receiver needs for its health check. Nothing else depends on
+/// them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct HostCondition {
     /// The number of the sender's running replicas that have the receiver as a member.
@@ -61,11 +61,12 @@ pub(crate) struct HostCondition {
 pub(crate) enum Notice {
     /// Retired.
     Follows(Term),
-    /// The delegation in this term is over, or is rejected.
+    /// The follower's delegation of its election timer in this term (see `FollowsAs`) is over, or
+    /// is rejected.
     Ends(Term),
     /// The sender runs no replica of the group.
     Unknown,
-    /// The receiver is a member, and should have a replica with this encoded origin.
+    /// The receiver is a member, and should create a replica from this encoded `Origin`.
     Create(Bytes),
     /// The sender runs a replica of the group.
     Present,
@@ -76,9 +77,10 @@ pub(crate) enum Notice {
     /// Retired.
     Destroyed(Option<FoundingId>, RecoveryEpoch),
     /// The sender follows the receiver in this term, and has stopped its election timer. `label` is
-    /// the checksum of its label.
+    /// the checksum of the group's label on the sender.
     FollowsAs { term: Term, label: u32 },
-    /// Asks for `Identity`, and carries the sender's own unless its record is lost.
+    /// Asks for the notice `Identity`. Carries the sender's own view of the group, unless its
+    /// catalog record is lost.
     Identify(Option<Introduction>),
     /// The group, as the sender's replica knows it.
     Identity(Introduction),
@@ -97,8 +99,8 @@ pub(crate) enum Notice {
         /// The last entry in the question, if the sender's log has it.
         holds: Option<ChainLink>,
     },
-    /// Asks the leader to destroy the group, with the tombstone that the sender would make if it
-    /// acted alone.
+    /// Asks the leader to destroy the group. Carries the record of the destruction that the sender
+    /// would store if it acted alone.
     Destroy(Tombstone),
     /// The group was destroyed, with this evidence.
     Tombstone(Tombstone),
@@ -111,14 +113,15 @@ pub(crate) enum Notice {
         founding: Option<FoundingId>,
         epoch: RecoveryEpoch,
     },
-    /// A heartbeat of the sender's replica that tells a commit, and needs no reply.
+    /// A leader's heartbeat that only carries a new commit index, and needs no reply.
     Committed(Box<RelayedHeartbeat>),
     /// Answers `AskAfter`: the sender has left the group too, which had these members and addresses
     /// then.
     AskThese(Vec<(NodeId, String)>),
 }
 
-/// The fields of a leader's heartbeat that the link does not know.
+/// The contents of `Notice::Committed`: the fields of a leader's heartbeat, except for the group,
+/// the sender and the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct RelayedHeartbeat {
     pub(crate) epoch: RecoveryEpoch,
@@ -144,8 +147,8 @@ pub(crate) struct Introduction {
     pub(crate) origin: Bytes,
 }
 
-/// Tells which notices and fields this build knows. A host cannot skip an unknown notice, so it
-/// must never be sent one.
+/// The protocol revision, which tells which notices and fields this build knows. A host cannot skip
+/// an unknown notice, so it must never be sent one.
 pub(crate) const REVISION: u8 = 1;
 
 const WHAT: &str = "host heartbeat";

@@ -1,5 +1,5 @@
-//! Keeps one group's large writes from delaying the others, by limiting how much of each group one
-//! commit takes.
+//! Keeps one group's large writes from delaying the others, by limiting the bytes of each group
+//! (its *share*) in one group commit of the host's store.
 //!
 //! A small write waits for the running commit, and then for its own. So commits must stay short
 //! while other groups are in use, even if none of those waits at the moment.
@@ -9,12 +9,13 @@ use std::time::Duration;
 use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
-/// About as long to write as an empty commit takes on a fast disk.
+/// The smallest share. On a fast disk, writing it takes about as long as an empty commit.
 pub(super) const SHARE_BYTES_MIN: usize = 64 << 10;
 /// The largest share while other groups wait.
 const SHARE_BYTES_MAX: usize = 1 << 20;
-/// On a slower disk the share grows, so that a group keeps this rate. With the defaults, its
-/// largest backlog then takes half of `disk_stall_timeout`.
+/// On a slower disk the share grows with the duration of a commit, so that a group can still write
+/// at this rate. With the default settings, a group's largest backlog then takes half of
+/// `disk_stall_timeout`.
 const BYTES_PER_MICROSECOND: usize = 64;
 /// A group has the disk to itself if no other has written for this long.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(1);
@@ -23,14 +24,15 @@ pub(super) const ALONE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Share {
     last_writer: Option<ReplicaKey>,
+    /// The time until which shares are limited, because several groups have written lately.
     shared_until: Timestamp,
     /// The duration of the last commit.
     pub(super) last_commit: Duration,
 }
 
 impl Share {
-    /// The bytes of entries that a commit at `now` takes of each of `count` groups, of which
-    /// `first` is one.
+    /// Returns each group's share of a commit that begins at `now`, in bytes. `count` groups are
+    /// waiting, and `first` is one of them.
     pub(super) fn next(&mut self, now: Timestamp, first: ReplicaKey, count: usize) -> usize {
         let former = self.last_writer.replace(first);
         if count > 1 || former.is_some_and(|former| former != first) {

@@ -41,9 +41,11 @@ pub(super) struct CopyContents {
     pub(super) intact: ChainLink,
     /// The last entry that the replica had.
     pub(super) last: ChainLink,
-    /// The last command in the part `state`, and the digest of that part.
+    /// If the copy has the part `state` (a snapshot of the state machine): the last entry applied
+    /// to it, and its digest.
     pub(super) state: Option<(LogId, ContentDigest)>,
-    /// The first corruption because of which the copy lacks something that the replica had stored.
+    /// The first corruption that has left the copy incomplete, as text. `None` if the copy is
+    /// complete.
     pub(super) loss: Option<String>,
 }
 
@@ -91,7 +93,7 @@ impl CopyContents {
     }
 }
 
-/// An error in words, without the advice for the directory of a node.
+/// The text of an error, without the advice that applies only to a node's own directory.
 pub(super) fn without_advice(error: &StoreError) -> String {
     match error {
         StoreError::Damaged {

@@ -1,5 +1,8 @@
 //! The blocking work on copies of deleted replicas: saving one, writing it back into stores, and
 //! removing it. It runs on a worker thread, one [`Step`] at a time.
+//!
+//! A copy is *pending* while the group's record in the host's catalog changes. After a crash, that
+//! record decides whether a pending copy is kept or removed (see `set_aside/mod.rs`).
 
 use std::io;
 use std::path::Path;
@@ -30,9 +33,10 @@ pub(in crate::host) struct CopyJob {
 pub(in crate::host) enum Step {
     /// Make a pending copy of a stopped replica.
     Save(Save),
-    /// The tombstone is durable: keep the pending copy.
+    /// The record of the deletion is durable: make the pending copy permanent.
     Keep,
-    /// Write the copy to empty stores, and make it pending if they have all of it.
+    /// Write the copy to empty stores, to bring the replica back. Then make the copy pending,
+    /// unless it is incomplete.
     Fill(Fill),
     /// The replica's record is durable: remove the copy, if it is pending.
     Retire,
@@ -46,8 +50,10 @@ pub(in crate::host) struct Save {
     pub(in crate::host) info: Option<GroupInfo>,
     pub(in crate::host) record: Bytes,
     pub(in crate::host) cause: &'static str,
-    /// Whether the last start succeeded, which shows that the machine is not ahead of the log.
+    /// Whether the replica's last start succeeded, which shows that the state machine is not ahead
+    /// of the log.
     pub(in crate::host) has_started: bool,
+    /// The limit on the size of all copies together.
     pub(in crate::host) bytes_max: u64,
 }
 
@@ -124,8 +130,8 @@ impl Save {
         match self.stores {
             Ok(stores) => saver.copy_stores(&stores)?,
             Err(error) => {
-                // Without its files, the intact entries of a store that does not open would be
-                // lost.
+                // The store is too corrupt to open. Copy its raw files, or its intact entries would
+                // be lost.
                 let Some(directory) = storage
                     .directory_of(name.group)
                     .filter(|_| error.is_damage())
@@ -207,7 +213,7 @@ impl Fill {
                 SCAN_BYTES,
             )?;
             stores.log.append(&entries)?;
-            // A store keeps unsynced entries in memory.
+            // Fsync each batch, because a store keeps entries in memory until then.
             stores.log.sync()?;
             last = stores.log.bounds()?.last;
         }
@@ -215,7 +221,8 @@ impl Fill {
         // Some systems do not rename a directory with open files.
         drop(copy);
         if let Some(loss) = contents.loss {
-            // The replica may have forgotten what it has promised.
+            // An incomplete copy may lack votes or entries that the replica has acknowledged, so
+            // the replica must come back as a new incarnation.
             begin_new_incarnation(stores.stable.as_mut(), loss)?;
         } else {
             storage.advance(name, Phase::Kept, Phase::Pending)?;

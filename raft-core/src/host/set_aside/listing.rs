@@ -112,7 +112,8 @@ impl ReplicaCopy {
         }
     }
 
-    /// A copy that cannot be read is listed too, and keeps no host from starting.
+    /// Describes a copy that was found on the disk. One that cannot be read is listed too, and does
+    /// not keep the host from starting.
     fn found(name: Name, directory: PathBuf) -> Self {
         let bytes = OVERHEAD_BYTES + size_of(&directory).unwrap_or(0);
         let error = match read::description(&Source::Directory(directory.clone())) {
@@ -183,8 +184,9 @@ impl StoredCopies {
     }
 }
 
-/// Whether the replica of a pending copy runs again, or may have. No deletion is complete while its
-/// own copy is pending.
+/// Whether a pending copy (one that a crash has left unconfirmed) is outdated, because its replica
+/// runs again or may have run. A completed deletion also shows that: no deletion completes while
+/// its own copy is pending.
 fn is_outdated(group: GroupId, catalog: &Catalog) -> bool {
     let found = catalog.entries.iter().find(|(id, _)| *id == group);
     catalog.lost.contains(&group)
@@ -204,7 +206,8 @@ fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
     }
 }
 
-/// The bytes that were written. The allocated ones could exceed a limit that the copies had met.
+/// The total length of the files under `path`. Counting allocated blocks instead could exceed a
+/// limit that the copies met when they were written.
 fn size_of(path: &Path) -> Result<u64, StoreError> {
     let found = path.metadata().map_err(failed(path, "measure"))?;
     match found.is_dir() {

@@ -16,7 +16,7 @@ use crate::store::{
     LogBounds, LogReader, ReadOnlyStores, SnapshotRead, SnapshotSink, SnapshotStore, StoreError,
 };
 
-/// The log has no index, so only reads in ascending order are fast.
+/// Reads the entries in a copy. The file has no index, so only reads in ascending order are fast.
 struct CopiedLog {
     source: Source,
     cursor: Option<LogCursor>,
@@ -27,7 +27,8 @@ struct LogCursor {
     data: Box<dyn Read + Send>,
     /// The lowest index that can still be read.
     next: LogIndex,
-    /// The entry that was found in place of a missing one.
+    /// An entry that was read but not returned yet, because it follows a missing one or did not fit
+    /// into the batch.
     ahead: Option<Entry>,
 }
 
@@ -75,7 +76,7 @@ pub(super) fn stores(source: Source, contents: &CopyContents) -> ReadOnlyStores 
     )
 }
 
-/// Verifies the part that the stores do not show.
+/// Verifies the checksum of the copy's part `state`, which the read-only stores do not expose.
 pub(super) fn verify_state(source: &Source, contents: &CopyContents) -> Result<(), StoreError> {
     let Some((_, digest)) = contents.state else {
         return Ok(());

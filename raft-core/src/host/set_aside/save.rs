@@ -33,8 +33,9 @@ pub(super) struct Saver<'a> {
     pub(super) contents: CopyContents,
     info: Option<&'a GroupInfo>,
     machines: &'a dyn StateMachines,
-    /// It is opened only if the stores may lack a part of the state.
+    /// The group's state machine. It is opened only if the stores may lack a part of its data.
     machine: Option<Box<dyn StateMachine>>,
+    /// Whether the stores were rebuilt after corruption, and have not got their data back yet.
     is_rebuilding: bool,
     /// Whether the copy has the files of a corrupt machine.
     has_corrupt_state: bool,
@@ -104,7 +105,7 @@ impl<'a> Saver<'a> {
         }
 
         self.contents.last = bounds.last;
-        // An empty replica must be deletable on a full disk.
+        // Write nothing for an empty replica, so that it can be deleted on a full disk.
         if self.is_empty() {
             self.contents.last = base;
         } else if let Some(mut reader) = self.contents.unless_corrupt(stores.log.reader())? {
@@ -156,10 +157,12 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    /// Copies the state of a machine on disk that has commands which the stores have lost.
+    /// Adds a snapshot of the state machine to the copy, if the machine has applied commands that
+    /// the stores have lost.
     pub(super) fn copy_later_state(&mut self, has_started: bool) -> Result<(), StoreError> {
         let has_lost = self.contents.loss.is_some() || self.is_rebuilding;
-        // A machine that is ahead of intact stores keeps its replica from starting.
+        // With intact stores, the machine can be ahead only if the replica's last start failed,
+        // because a start checks that. If the machine does not open either, go on without it.
         if !has_lost && (has_started || self.machine().is_err()) {
             return Ok(());
         }
@@ -242,7 +245,8 @@ impl<'a> Saver<'a> {
         }
     }
 
-    /// Takes a whole snapshot of the machine, which has the state of `placeholder` or a later one.
+    /// Takes a full snapshot of the state machine, in place of `placeholder`: a stored snapshot
+    /// that records only a position. The machine has the data as of that position or a later one.
     fn take_snapshot(
         &mut self,
         stores: &Stores,
@@ -274,7 +278,8 @@ impl<'a> Saver<'a> {
         let since = placeholder.id().index.next()..applied.index.next();
         for_each_entry(stores.log.reader()?.as_mut(), since, |entry| {
             position.advance(&entry);
-            // A complete restore is in the machine already.
+            // Only track whether a backup's restore is unfinished. A complete one is in the state
+            // machine already.
             let _ = gathering.take(&entry);
             Ok::<_, StoreError>(())
         })?;
@@ -384,8 +389,8 @@ fn copy_log(
             if entry.follows(contents.intact) {
                 contents.intact = entry.link();
             } else if entry.index() == first && contents.snapshot.is_some() {
-                // A leader's snapshot has replaced this log, and the replica has stopped before the
-                // purge.
+                // The log does not continue the snapshot, so it is obsolete: a leader's snapshot
+                // has replaced it, and the replica has stopped before the purge.
                 contents.last = contents.purged;
                 return Ok(());
             }

@@ -53,8 +53,12 @@ pub(in crate::host) struct Name {
 /// The state of a copy, which the end of its directory's name shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
+    /// The copy is being written or removed.
     Temporary,
+    /// The copy is complete, and the group's catalog record is changing. After a crash, that record
+    /// decides whether the copy is kept.
     Pending,
+    /// The copy is complete, and stays until it is dropped or brought back.
     Kept,
 }
 
@@ -71,9 +75,9 @@ pub(super) struct Draft<'a> {
     name: Name,
     bytes_max: u64,
     disk_reserve: u64,
-    /// Its share of the storage's used bytes.
+    /// The bytes that this draft has added to `Storage::used_bytes`.
     bytes: u64,
-    /// The size from which on the disk must be measured again.
+    /// The free disk space is checked again when `bytes` exceeds this.
     measured_through: u64,
     is_finished: bool,
 }
@@ -151,8 +155,8 @@ impl Storage {
         self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Fails unless the disk has room for `bytes`. They may take half of the reserve, because the
-    /// original goes afterwards.
+    /// Fails unless the disk has room for `bytes`. They may use half of the disk reserve, because
+    /// the data that is being copied is removed afterwards.
     pub(super) fn check_disk(&self, bytes: u64, disk_reserve: u64) -> io::Result<()> {
         let free = self.directory.as_deref().map_or(Ok(None), free_bytes);
         match free.map_err(io::Error::other)? {
@@ -177,7 +181,8 @@ impl Storage {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             done => done.map_err(failed(&from, "rename"))?,
         }
-        // An earlier attempt may have failed between the two steps.
+        // Fsync the directory even if there was nothing to rename: an earlier attempt may have
+        // failed between the rename and the fsync.
         to.parent()
             .filter(|parent| parent.exists())
             .map_or(Ok(()), sync_directory)
@@ -297,7 +302,8 @@ impl<'a> Draft<'a> {
                 .advance(self.name, Phase::Temporary, Phase::Pending),
         };
         if let Err(error) = published {
-            // The replica may run again, and the copy would be outdated then.
+            // The rename may have happened. Remove the pending copy, because the replica may run
+            // again, which would make the copy outdated.
             self.storage.remove(self.name, Phase::Pending)?;
             return Err(error);
         }

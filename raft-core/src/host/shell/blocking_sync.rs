@@ -2,8 +2,9 @@
 //! writes ([`Config::blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout)).
 //!
 //! A single-threaded Tokio runtime runs on any thread that blocks on it. While the disk is fast,
-//! that is the log thread: it receives an entry, stores it and answers, and wakes no other thread.
-//! The node's thread stands by meanwhile.
+//! the node's thread *lends* the runtime to the log thread, which then receives an entry, stores it
+//! and answers without waking a different thread. The node's thread stands by meanwhile, and takes
+//! the runtime back if a write exceeds the timeout.
 //!
 //! ```text
 //! log thread     | loop | write | loop | a slow write ............. | wait | write | loop | write |
@@ -14,7 +15,8 @@
 //!
 //! Nothing else happens on the node during a write, which costs throughput as soon as there is
 //! something else to do. So without the setting, the runtime is lent only while the recent commits
-//! were [solitary](Commit::is_solitary).
+//! (batches of writes that the store makes durable together) were [solitary](Commit::is_solitary):
+//! fast, with a single entry, and with no reads in between.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -45,7 +47,8 @@ struct LoanState {
     /// Whether it is the log thread's turn to run the runtime.
     is_lent: bool,
     is_writing: bool,
-    /// The time at which the latest write counts as slow.
+    /// The time from which the latest write counts as slow, so that the node's thread takes the
+    /// runtime back.
     due: Timestamp,
     /// Whether the node's thread waits without a timeout, because nothing was written for a while.
     is_asleep: bool,
@@ -55,31 +58,33 @@ struct LoanState {
 pub(super) struct RuntimeLoan {
     shared: Arc<SharedRuntime>,
     timeout: Duration,
-    /// A bit for each recent commit, which is set if that was solitary. `None` if the loan does not
-    /// depend on them.
+    /// A bit for each of the last 16 commits, set if that commit was solitary. `None` if
+    /// `blocking_sync_timeout` is set, because the runtime is then lent whatever the workload.
     solitary: Option<u16>,
 }
 
-/// The log thread's facts about one commit.
+/// Measurements of one batch of log writes, which decide whether lending the runtime pays off.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Commit {
+    /// The number of entries appended.
     pub(super) entries: usize,
     /// Whether the event loop has served reads since the previous commit.
     pub(super) follows_reads: bool,
     pub(super) took: Duration,
 }
 
-/// The timeout if none is set, unless the heartbeat interval permits less. The node's thread wakes
-/// up once in this time.
+/// The default of `blocking_sync_timeout`, capped at a fifth of the heartbeat interval. While it
+/// stands by, the node's thread wakes up once per timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(5);
-/// The two thread switches that a loan saves are not a noticeable part of a longer commit.
+/// A solitary commit is faster than this. In a longer one, the two thread switches that lending
+/// saves are not noticeable.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
 /// The runtime is lent if this many of the last 16 commits were solitary. The rest allow for
 /// regular heartbeats, and for an occasional slow fsync.
 const SOLITARY_COMMITS_MIN: u32 = 14;
 
 impl Commit {
-    /// Whether it is like those of a single writer on a fast disk.
+    /// Whether this commit is typical of a single writer on a fast disk.
     fn is_solitary(self) -> bool {
         self.entries == 1 && !self.follows_reads && self.took < FAST_COMMIT
     }
@@ -96,8 +101,8 @@ impl SharedRuntime {
         })
     }
 
-    /// The access for the log thread of a node with these settings. `None` if its writes must never
-    /// hold up the runtime.
+    /// Creates the log thread's handle for borrowing the runtime. `None` if `blocking_sync_timeout`
+    /// is zero, so that writes must never block the runtime.
     pub(super) fn loan_for(self: &Arc<Self>, config: &Config) -> Option<RuntimeLoan> {
         match config.blocking_sync_timeout {
             Some(Duration::ZERO) => None,
@@ -110,7 +115,8 @@ impl SharedRuntime {
         }
     }
 
-    /// The access for a log thread, each of whose writes may hold up the runtime for `timeout`.
+    /// Creates a handle with which each write of the log thread may block the runtime for
+    /// `timeout`.
     fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
         RuntimeLoan {
             shared: Arc::clone(self),
@@ -171,7 +177,7 @@ impl SharedRuntime {
 }
 
 impl RuntimeLoan {
-    /// Records the latest commit, and gives the runtime back if the loan no longer pays.
+    /// Records the latest commit, and gives the runtime back if borrowing it no longer pays off.
     pub(super) fn note(&mut self, commit: Commit) {
         let has_paid = self.pays();
         if let Some(solitary) = &mut self.solitary {
@@ -183,7 +189,8 @@ impl RuntimeLoan {
         }
     }
 
-    /// Whether the log thread should wait in [`Self::between_writes`].
+    /// Whether borrowing the runtime pays off, so that the log thread should wait in
+    /// [`Self::between_writes`].
     pub(super) fn pays(&self) -> bool {
         self.solitary
             .is_none_or(|solitary| solitary.count_ones() >= SOLITARY_COMMITS_MIN)

@@ -1,8 +1,8 @@
-//! Keeps a restore from filling a disk. Each replica *claims* the space that its unfinished restore
-//! still needs.
+//! Keeps the restore of a backup from filling a disk. Each replica *claims* the disk space that its
+//! unfinished restore still needs.
 //!
-//! A follower whose claim does not fit reports a full disk, and its leader ends the restore before
-//! the state changes. The other replicas of its host are not affected.
+//! A follower whose claim does not fit reports a full disk, and its leader cancels the restore
+//! before the state machine's data is replaced. The other replicas of its host are not affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use crate::replica::requests::request::ReplicaKey;
 
-/// The bytes that each replica needs. Clones share them.
+/// The bytes that each replica has claimed. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims(Arc<Mutex<BTreeMap<ReplicaKey, u64>>>);
 
 impl Claims {
-    /// Zero ends the claim. Returns whether it has changed.
+    /// Sets a replica's claim to `bytes`; zero removes it. Returns whether the claim has changed.
     pub(super) fn set(&self, key: ReplicaKey, bytes: u64) -> bool {
         let mut claims = self.0.lock();
         let former = match bytes {
@@ -26,8 +26,8 @@ impl Claims {
         former.unwrap_or(0) != bytes
     }
 
-    /// The replicas whose claims do not fit. Small ones are served first, so that a huge one fails
-    /// alone.
+    /// The replicas whose claims do not fit into `room_bytes`. Small claims are granted first, so
+    /// that a huge one does not make the others fail.
     pub(super) fn beyond(&self, mut room_bytes: u64) -> BTreeSet<ReplicaKey> {
         let claims = self.0.lock().clone();
         let mut claims = Vec::from_iter(claims);

@@ -16,13 +16,15 @@ use crate::replica::api::events::Signals;
 
 pub(in crate::host) struct HandleState {
     pub(in crate::host) settings: Settings,
+    /// The parts of the host that the `Node` handles of all its replicas use.
     pub(in crate::host) surroundings: Arc<HostShared>,
     /// The directory of the store.
     pub(in crate::host) directory: Option<PathBuf>,
+    /// Publishes the host's events and its stop reason.
     pub(in crate::host) signals: Arc<Signals<HostEvent>>,
-    /// The replicas whose end is not announced yet.
+    /// The replicas whose handles have not been told yet that the replica has stopped.
     pub(super) replicas: RwLock<BTreeMap<GroupId, Arc<ReplicaShared>>>,
-    /// Set by the layer that keeps the cluster directory.
+    /// Selects the replicas that `Host::node` must not return. Set by `raft-cluster`.
     pub(in crate::host) is_hidden: OnceLock<ReplicaFilter>,
 }
 
@@ -30,10 +32,10 @@ pub(in crate::host) struct HandleState {
 type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
 
 impl HandleState {
-    /// Whether the program must not get this replica.
+    /// Whether this replica is hidden from the application.
     pub(in crate::host) fn hides(&self, replica: &ReplicaShared) -> bool {
-        // A program may take the id from a client, whose commands must not reach the cluster's
-        // directory.
+        // An application may take the group ID from a client's request, and a client's commands
+        // must not reach the internal group that stores the cluster directory.
         if replica.is_internal {
             return true;
         }
@@ -63,7 +65,8 @@ impl HandleState {
         }
     }
 
-    /// Announces the end of every replica that is left, and then of the host.
+    /// Tells the handles of every remaining replica, and then those of the host, that it has
+    /// stopped.
     pub(super) fn announce_end(&self, reason: &StopReason) {
         let replicas = std::mem::take(&mut *self.replicas());
         (replicas.into_values()).for_each(|shared| announce_end(shared, reason.clone()));
@@ -71,7 +74,8 @@ impl HandleState {
     }
 }
 
-/// The workers of the replica have ended by then, so a caller can open its stores again.
+/// Tells a replica's handles that it has stopped. Its workers have ended by then, so a caller can
+/// open its stores again.
 pub(super) fn announce_end(shared: Arc<ReplicaShared>, reason: StopReason) {
     shared.is_closed.store(true, Ordering::Relaxed);
     let signals = Arc::clone(&shared.signals);

@@ -1,15 +1,16 @@
 //! Watches the free space on the disk of the node, so that the node stops taking commands before
 //! writes fail.
 //!
-//! A thread measures the space once in a second and tells the event loop when the disk becomes
-//! full, or has room again. It does nothing else, because the measurement may hang. Without a
-//! reserve it sleeps. The log thread asks for further measurements, because it can fill the rest of
-//! a disk in less than a second.
+//! A thread measures the space once a second and tells the event loop when the disk becomes full
+//! (has less than `disk_reserve` free), or has room again. It does nothing else, because the
+//! measurement may hang. If the reserve is zero, it does not measure periodically. The log thread
+//! asks for further measurements, because it can fill the rest of a disk in less than a second.
 //!
 //! The folders of a data directory may be on several disks. The fullest one counts, except for the
 //! decision whether a snapshot fits.
 //!
-//! The thread also tells each replica whether the disk has room for its [claim](super::claims).
+//! The thread also tells each replica whether the disk has room for its [claim](super::claims): the
+//! space that it still needs to restore a backup.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -31,25 +32,28 @@ use crate::store::support::reserve::{refill_and_measure, refill_and_measure_seve
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The space is measured after this many bytes were written, too.
 const INTERVAL_BYTES: usize = 2 << 20;
-/// No commit takes less of a disk.
+/// Each commit of the store is assumed to use this much disk space in addition to its entries.
 const COMMIT_BYTES_MIN: usize = 4096;
-/// Until a store was measured, or if it cannot be.
+/// Stands for "no measurement" in the atomic byte counts.
 const UNKNOWN: u64 = u64::MAX;
 
-/// The last measurement. The thread ends when this is dropped.
+/// A handle to the measuring thread and its latest results. The thread ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct DiskSpace {
+    /// The free space on the fullest disk.
     free_bytes: Arc<AtomicU64>,
+    /// The free space on the disk that holds the snapshots.
     snapshot_room: Arc<AtomicU64>,
     claims: Claims,
-    /// Asks for a measurement, and may give a new reserve.
+    /// Each message asks for a measurement. `Some` also sets a new reserve, in bytes.
     reserve: Sender<Option<u64>>,
 }
 
-/// Counts the bytes that the log thread writes, and asks for measurements. The thread does not end
-/// before this is dropped.
+/// Counts the bytes that the log thread writes, and asks for measurements. The measuring thread
+/// does not end before this is dropped.
 #[derive(Debug)]
 pub(super) struct WrittenBytes {
+    /// The bytes written since a measurement was last requested.
     unmeasured: usize,
     measure: Sender<Option<u64>>,
 }
@@ -67,9 +71,9 @@ impl WrittenBytes {
 }
 
 impl DiskSpace {
-    /// Starts the thread, unless the free space is not known. `measure_room` returns that for
-    /// snapshots, and the other disks are those of the data directory `data`. A disk with less free
-    /// space than `reserve_bytes` counts as full.
+    /// Starts the measuring thread, or returns `None` if the free space cannot be measured.
+    /// `measure_room` returns the free space for snapshots. The disks of the data directory `data`
+    /// are measured too. A disk with less free space than `reserve_bytes` counts as full.
     pub(super) fn watch(
         measure_room: impl Fn() -> Result<Option<u64>, StoreError> + Send + 'static,
         data: Option<PathBuf>,
@@ -101,19 +105,22 @@ impl DiskSpace {
 
             loop {
                 if let Some((free, room)) = measure() {
-                    // Without a reserve, nothing measures again.
+                    // With a reserve of zero there are no periodic measurements, so a published
+                    // value would go stale.
                     let shown = |bytes| if reserve_bytes == 0 { UNKNOWN } else { bytes };
                     measured.store(shown(free), Ordering::Relaxed);
                     measured_room.store(room.map_or(UNKNOWN, shown), Ordering::Relaxed);
                     let is_full = is_full(free, reserve_bytes, was_full);
-                    // A claim ends at once, so it needs no margin.
+                    // Unlike `is_full`, this needs no hysteresis: a claim that does not fit is
+                    // withdrawn at once.
                     let lacking = claimed.beyond(free.saturating_sub(reserve_bytes));
                     let tell = |key, is_lacking| {
                         let completion = Completion::RestoreSpaceChanged { is_lacking, free };
                         let _ = events.send(Report::Completed(key, completion));
                     };
-                    // In this order, a replica never seems to have room for a moment while its
-                    // reason for lacking it changes.
+                    // Report the claims that do not fit before the disk's state, and those that fit
+                    // again after it. Otherwise a replica could briefly seem to have room when one
+                    // reason for lacking it replaces the other.
                     for key in lacking.difference(&were_lacking) {
                         tell(*key, true);
                     }
@@ -154,8 +161,8 @@ impl DiskSpace {
         let _ = self.reserve.send(Some(bytes));
     }
 
-    /// Notes the bytes that a replica's restore still needs, and lets the thread measure if that is
-    /// a change.
+    /// Records the bytes that a replica still needs to restore a backup, and asks for a measurement
+    /// if that number has changed.
     pub(super) fn claim(&self, key: ReplicaKey, bytes: u64) {
         if self.claims.set(key, bytes) {
             // Fails if the thread has ended with the node.
@@ -200,8 +207,8 @@ fn known(measured: &AtomicU64) -> Option<u64> {
     (bytes != UNKNOWN).then_some(bytes)
 }
 
-/// Refills the reserve in the data directory of a host, and returns the free space for its
-/// snapshots.
+/// Refills the preallocated reserve in the data directory of a host, and returns the free space for
+/// the host's snapshots.
 pub(super) fn host_snapshot_room(data: &Path) -> Result<Option<u64>, StoreError> {
     let of_wal = data.join("host-snapshots");
     let snapshots = match of_wal.exists() {
@@ -226,8 +233,8 @@ fn next_reserve(current: u64, requests: &Receiver<Option<u64>>) -> Option<u64> {
     Some(changed.unwrap_or(current))
 }
 
-/// A full disk has room again when a quarter more than the reserve is free. Otherwise it would
-/// change its state with every write.
+/// Whether the disk counts as full, with hysteresis: a full disk has room again only when a quarter
+/// more than the reserve is free. Otherwise it could flip with every write.
 fn is_full(free: u64, reserve: u64, was_full: bool) -> bool {
     let limit = match was_full {
         true => reserve.saturating_add(reserve / 4),

@@ -1,4 +1,5 @@
-//! The event loop: waits for input, and gives it to the [`Groups`] in turns.
+//! The event loop: waits for input, and gives it to the [`Groups`]. One iteration of the loop is
+//! called a *turn*.
 //!
 //! One task owns all replicas and everything that does not block. All other work is given to
 //! threads, at most once in each turn, and comes back as reports.
@@ -14,7 +15,7 @@ use crate::host::groups::Groups;
 use crate::node::StopReason;
 use crate::time::Timestamp;
 
-/// A call on the handle of a host.
+/// A call from a `Host` handle, to be run on the event loop.
 pub(super) type Call = Box<dyn FnOnce(&mut Groups<Shell>) + Send>;
 pub(in crate::host) type Calls = mpsc::UnboundedSender<Call>;
 
@@ -46,7 +47,8 @@ impl EventLoop {
                 return reason;
             }
 
-            // The transport's tasks share this thread, so their messages would wait.
+            // Spin for the callers' next requests only if this turn has sent no message: the
+            // transport's tasks share this thread, so spinning would delay the messages.
             if answered > 0 && self.groups.messages_sent() == sent {
                 self.await_callers(answered);
             }
@@ -58,14 +60,15 @@ impl EventLoop {
                 self.sources.gathered.deadline(),
             ];
             let due = due.into_iter().flatten().min();
-            // The end of a turn may leave work: the last jobs of a replica that has stopped.
+            // The end of a turn may leave log jobs behind: the last ones of a replica that has
+            // stopped.
             let is_due = due.is_some_and(|due| due <= self.now) || shell.log.has_work_in_place();
             if !is_due {
                 self.sources.wake_at(&shell.clock, self.now, due);
             }
 
             if is_due || self.sources.have_more() {
-                // The transport's sockets share this thread and need their turn.
+                // Yield, because the transport's tasks share this thread and must not starve.
                 tokio::task::yield_now().await;
             }
             self.sources.wait(is_due).await;
@@ -79,8 +82,8 @@ impl EventLoop {
         }
     }
 
-    /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed
-    /// (rule 7).
+    /// Runs one turn, which handles all waiting input. Control messages come first, so that
+    /// heartbeats and votes do not wait behind large appends (rule 7).
     fn turn(&mut self) {
         self.set_time(self.groups.driver.clock.now());
         self.sources.take_gathered(self.now);
@@ -115,19 +118,19 @@ impl EventLoop {
         }
 
         groups.wake();
-        // Not between the requests, because the proposals of a turn become one write for each
-        // group.
+        // Unlike the inputs above, the requests have no `finish_some` between them, so that all
+        // proposals of a group in this turn become one write.
         groups.finish_some();
         self.work_in_place();
 
-        // The writes do not wait for the rest of the turn.
+        // Start the log writes now, so that they do not wait for the rest of the turn.
         self.groups.driver.log.hand_off();
         self.groups.end_turn();
         self.groups.driver.hand_off();
         self.answer_callers();
     }
 
-    /// Does the work that needs no thread until nothing is left.
+    /// Does the work that needs no worker thread, until none is left.
     fn work_in_place(&mut self) {
         loop {
             self.groups.settle();
@@ -136,7 +139,7 @@ impl EventLoop {
             if shell.done.is_empty() && !shell.log.has_work_in_place() {
                 return;
             }
-            // The other vector is empty, and has room already.
+            // `batch.reports` is empty here, so the swap reuses its allocation.
             std::mem::swap(&mut shell.done, &mut self.sources.batch.reports);
             self.set_time(self.groups.driver.clock.now_in_turn());
             (self.sources.batch.reports.drain(..)).for_each(|report| self.groups.report(report));

@@ -1,5 +1,6 @@
 //! Keeps a node that has lost its disk from bootstrapping from a backup again. If a node with empty
-//! stores is given an initial state, it first listens for a leader of its group.
+//! stores is given a backup as its initial state, it first listens for a leader of its group, and
+//! stores the backup only if there is none.
 //!
 //! Once stored, the initial state counts as committed at the backup's index, and no store can take
 //! that back. But a running group's log may have begun at index 1, and then has a different entry
@@ -27,13 +28,13 @@ use crate::store::SnapshotStore;
 use crate::store::rng::entropy;
 use crate::transport::{Inbound, Inbox, InboxReceiver, Transport};
 
-/// The wait for any member of an existing group. It covers several of a leader's attempts to
-/// reconnect.
+/// How long to wait for a message from any member of an existing group. It covers several of a
+/// leader's attempts to reconnect.
 const MEMBER_WAIT: Duration = Duration::from_secs(2);
 /// The additional wait for a leader once a member was heard, in election timeouts. This node may
-/// have been the leader.
+/// have been the leader, so the others may need an election first.
 const ELECTION_WAIT: u32 = 10;
-/// The pause between two questions to a member, which may be lost.
+/// The pause before the members are probed again, because a probe may be lost.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
 pub(in crate::host) struct LeaderSearch {
@@ -101,19 +102,22 @@ impl LeaderSearch {
                 Ok(Some(Inbound::AddressStated { node, address })) => {
                     addresses.insert(node, address);
                 }
-                // Messages may be lost, and the transport repeats its other notices.
+                // Dropping other input is safe: Raft tolerates lost messages, and the transport
+                // repeats its other notifications.
                 Ok(_) | Err(_) => {}
             }
         }
 
-        // A connection states its address only once.
+        // Put the advertised addresses back into the inbox for the event loop, because a peer
+        // advertises its address only once per connection.
         for (node, address) in addresses {
             inbox.address_stated(node, address);
         }
         leader
     }
 
-    /// Every node rejects a read of term zero, and its answer shows whether it has data of a group.
+    /// Probes the other members with a `ReadIndex` of term zero. Every node rejects that request,
+    /// and the bootstrap ID in its answer shows whether it has data of a group.
     fn ask_members(&self, identity: Identity) {
         for member in self
             .members

@@ -1,4 +1,9 @@
-//! Runs the host's log: on a thread of its own, or on the event loop if the store never blocks.
+//! Runs the host's log writer (`HostLog`): on a dedicated *log thread*, or on the event loop if the
+//! store never blocks.
+//!
+//! The event loop collects the log jobs of one iteration (a *turn*), and sends them to the thread
+//! together. The thread makes the waiting writes durable in batches. A *commit* here is one such
+//! batch, and has nothing to do with Raft's commit index.
 
 use std::io;
 
@@ -12,9 +17,13 @@ use crate::host::work::{LogJob, Report};
 use crate::replica::clock::Clock;
 use crate::store::support::fsync_count::FsyncCount;
 
+/// The event loop's handle to the log writer.
 pub(super) enum Log {
+    /// The store never blocks, so the event loop does the writes itself.
     InPlace(HostLog),
-    /// With the jobs of the current turn. The thread ends when this is dropped, after its last job.
+    /// The log thread does the writes. The fields are the jobs collected in the current turn, the
+    /// channel to the thread, and the count of its fsyncs. When this is dropped, the thread
+    /// finishes its jobs and ends.
     Thread(Jobs, mpsc::UnboundedSender<Jobs>, FsyncCount),
 }
 
@@ -22,12 +31,14 @@ pub(super) enum Log {
 #[derive(Default)]
 pub(super) struct Jobs {
     list: Vec<LogJob>,
-    /// Whether the event loop has served reads since it last had jobs.
+    /// Whether the event loop has served client reads since it last sent jobs to the thread.
     follow_reads: bool,
 }
 
 impl Log {
-    /// Starts the thread. With a `loan`, it runs the event loop while it waits for jobs.
+    /// Starts the log thread. With a `loan`, this thread may run the Tokio runtime between writes,
+    /// which saves a single writer two thread switches (see `blocking_sync`). `written` counts the
+    /// written bytes, to trigger measurements of the free disk space.
     pub(super) fn on_thread(
         log: HostLog,
         clock: Clock,
@@ -52,20 +63,22 @@ impl Log {
         }
     }
 
-    /// The event loop has served reads, which would have waited if it ran on the thread of the log.
+    /// Records that the event loop has served client reads. They would have had to wait for a write
+    /// if the log thread were running the runtime, so they count against lending it.
     pub(super) fn note_reads(&mut self) {
         if let Self::Thread(jobs, ..) = self {
             jobs.follow_reads = true;
         }
     }
 
-    /// Whether the thread has finished an fsync since the last call. It does not wake the event
-    /// loop for that, because only a turn can find the disk stalled, and each turn asks first.
+    /// Whether the log thread has finished an fsync since the last call, which shows that the disk
+    /// has not stalled. An fsync need not wake the event loop: stalls are detected only in a turn,
+    /// and each turn calls this first.
     pub(super) fn has_fsynced(&self) -> bool {
         matches!(self, Self::Thread(.., fsyncs) if fsyncs.take() > 0)
     }
 
-    /// Makes one commit if the event loop does that, and there is work.
+    /// If there is no log thread, commits one batch of the waiting jobs on the event loop.
     pub(super) fn commit_in_place(&mut self, clock: &Clock, reports: &mut Vec<Report>) {
         if let Self::InPlace(log) = self
             && log.has_work()
@@ -74,6 +87,7 @@ impl Log {
         }
     }
 
+    /// Whether jobs are waiting that the event loop must perform itself.
     pub(super) fn has_work_in_place(&self) -> bool {
         matches!(self, Self::InPlace(log) if log.has_work())
     }
@@ -83,12 +97,14 @@ impl Log {
         if let Self::Thread(jobs, thread, _) = self
             && !jobs.list.is_empty()
         {
-            // A thread that has failed reports it.
+            // Sending fails only if the thread has panicked, which is reported separately.
             let _ = thread.send(std::mem::take(jobs));
         }
     }
 }
 
+/// The body of the log thread: takes all queued jobs, commits a batch, and reports the results,
+/// until the event loop closes the queue.
 fn run(
     mut log: HostLog,
     mut queue: mpsc::UnboundedReceiver<Jobs>,
@@ -97,7 +113,7 @@ fn run(
     mut loan: Option<RuntimeLoan>,
     reports: &Reports,
 ) {
-    // If the event loop has ended, the queue ends as well.
+    // A failed send can be ignored: the event loop has ended, so `queue` is closed too.
     let report =
         |done: &mut Vec<Report>| done.drain(..).for_each(|report| drop(reports.send(report)));
     let (mut done, mut next) = (Vec::new(), queue.blocking_recv());
@@ -132,12 +148,14 @@ fn run(
                 Some(Jobs::default())
             }
             Some(loan) => {
-                // From inside the runtime, the reports need no call to the system.
+                // Send the reports from inside the runtime, where waking the event loop needs no
+                // system call.
                 let received = loan.between_writes(async {
                     report(&mut done);
                     queue.recv().await
                 });
-                // The last writes of an event loop that has ended are still performed.
+                // `None` means that the runtime has shut down. The event loop's last writes must
+                // still be performed, so wait for them without the runtime.
                 received.unwrap_or_else(|| queue.blocking_recv())
             }
             None => {

@@ -25,7 +25,7 @@ use crate::transport::Inbox;
 /// A part of a replica whose calls may block.
 pub(super) trait Worker: Send + 'static {
     type Job: Send;
-    /// The name of the part, if it panics.
+    /// The worker's name in the error that reports its panic.
     const PLACE: &'static str;
 
     /// Does the jobs, and reports them. After an error the worker is dropped, and the replica
@@ -33,25 +33,27 @@ pub(super) trait Worker: Send + 'static {
     fn perform(&mut self, jobs: Vec<Self::Job>, context: &Context) -> Result<(), StopReason>;
 }
 
-/// The workers of a replica share this. When the last one is dropped, the replica is released.
+/// The data that all workers of a replica share. It is dropped with the last worker, which releases
+/// the replica's snapshot store.
 pub(super) struct Context {
     pub(super) shared: Arc<ReplicaShared>,
     pub(super) reports: Reports,
     /// The replica's own inbox. `None` for a lone node.
     pub(super) hosted_inbox: Option<Inbox>,
-    /// The gate through which the transport stores snapshots.
+    /// Closes the transport's access to the snapshot store when dropped (see `snapshot_gate`).
     pub(super) gate: Option<GateGuard>,
 }
 
 pub(super) struct Mailbox<W: Worker> {
     queue: Mutex<Queue<W::Job>>,
-    /// `None` after a failure, and after the close. The worker is dropped first.
+    /// `None` after a job has failed, or the mailbox was closed. The order in the tuple drops the
+    /// worker before its context.
     worker: Mutex<Option<(W, Arc<Context>)>>,
 }
 
 struct Queue<Job> {
     jobs: Vec<Job>,
-    /// Whether a pool has this mailbox.
+    /// Whether this mailbox is queued or running in a pool.
     is_scheduled: bool,
     is_closed: bool,
 }
@@ -81,7 +83,8 @@ impl<W: Worker> Mailbox<W> {
         self.change(pool, |queue| queue.is_closed = true);
     }
 
-    /// Works on the calling thread. Only for a worker that never blocks, and has no jobs in a pool.
+    /// Runs `work` on the calling thread. Use it only for a worker that never blocks, and has no
+    /// jobs in a pool. `None` if the worker was dropped.
     pub(super) fn in_place<T>(&self, work: impl FnOnce(&mut W) -> T) -> Option<T> {
         self.worker.lock().as_mut().map(|(worker, _)| work(worker))
     }
@@ -104,7 +107,7 @@ impl<W: Worker> Task for Mailbox<W> {
         let mut place = self.worker.lock();
         let mut has_failed = false;
         if let Some((worker, context)) = place.as_mut().filter(|_| !jobs.is_empty()) {
-            // After a panic the worker is only dropped.
+            // `AssertUnwindSafe` holds, because a worker that has panicked is only dropped.
             let done = catch_unwind(AssertUnwindSafe(|| worker.perform(jobs, context)));
             let panicked = |panic: Box<_>| StopReason::Panicked {
                 place: W::PLACE,
@@ -156,7 +159,8 @@ impl Worker for Applier {
 
     fn perform(&mut self, jobs: Vec<Job>, context: &Context) -> Result<(), StopReason> {
         let progress = Self::perform(self, jobs)?;
-        // After a stop the event loop would only drop it, and the drop of a frozen view may block.
+        // Once the replica has stopped, the event loop would only drop `progress`. Drop it here
+        // instead, because it may hold a snapshot view, whose drop may block.
         if !context.shared.is_closed.load(Ordering::Relaxed) {
             context.complete(Completion::Applied(progress));
         }
@@ -181,8 +185,7 @@ impl Worker for Box<dyn LogReader> {
     }
 }
 
-/// Drops parts of a state machine. A panic changes nothing, because its replica has stopped
-/// already.
+/// Drops parts of a state machine, and ignores a panic, because its replica has stopped already.
 fn drop_guarded(drop_parts: impl FnOnce()) {
     let _ = catch_unwind(AssertUnwindSafe(drop_parts));
 }

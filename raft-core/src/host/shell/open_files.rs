@@ -1,12 +1,12 @@
-//! Keeps the state machines from taking the last file descriptors, without which a commit would
-//! fail and stop the host.
+//! Keeps the state machines from using up the process's file descriptors. Without a free one, a
+//! write to the host's store would fail and stop the host.
 
 use crate::state_machine::StateMachineError;
 
 /// Checks that the process has room for the files of one more state machine.
 ///
-/// A new file gets the lowest free descriptor. So no machine gets the highest ones if none opens
-/// while the lowest is near the limit.
+/// A new file gets the lowest free descriptor. So this check fails if the lowest free one is near
+/// the limit, which keeps the highest descriptors in reserve.
 #[cfg(target_os = "linux")]
 pub(super) fn check_room() -> Result<(), StateMachineError> {
     use std::os::fd::AsRawFd as _;

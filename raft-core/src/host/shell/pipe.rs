@@ -1,5 +1,5 @@
-//! Streams a state to a follower without storing a snapshot. A view writes its bytes and a
-//! transport reads them, so this pipe connects the two.
+//! Streams the state machine's data to a follower without storing a snapshot. A `SnapshotView`
+//! needs a `Write`, and a transport needs a `Read`, so this pipe connects the two.
 
 use std::io::{self, BufWriter, Cursor, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,11 +9,13 @@ use std::time::Duration;
 use crate::store::SnapshotRead;
 
 const CHUNK_BYTES: usize = 256 << 10;
-/// A writer that waits notices the stop of its replica after this time.
+/// How often a blocked writer checks whether its replica is stopping.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Asks for each chunk, so that only one is in memory.
+/// The reading end. It requests each chunk from the writer, so that chunks do not pile up in
+/// memory.
 pub(super) struct PipeReader {
+    /// Each message asks the writer for one chunk.
     demand: Sender<()>,
     chunks: Receiver<Vec<u8>>,
     chunk: Cursor<Vec<u8>>,
@@ -74,7 +76,7 @@ impl Read for PipeReader {
                 return Ok(count);
             }
 
-            // If the writer has gone, no chunk comes either.
+            // If the writer has gone, the `recv` below fails too, and reports it.
             let _ = self.demand.send(());
             let Ok(chunk) = self.chunks.recv() else {
                 return Err(io::Error::other(

@@ -6,8 +6,8 @@
 //! blocked, and the next thread stands by. So a task that hangs delays the others once.
 //!
 //! More than the [usual](PoolSize::usual) number of threads would only compete for the disk. So
-//! beyond it, a thread is added only when no task has begun for [`STUCK`], and it ends when it is
-//! idle.
+//! beyond it, a thread is added only when no task has started for [`STUCK`], and that thread ends
+//! when it is idle.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,23 +20,23 @@ use super::threads::Threads;
 
 /// Work for a pool.
 pub(super) trait Task: Send + Sync {
-    /// Returns whether it has more to do, after the other tasks have had their turn.
+    /// Runs the task. Returns whether it has more to do; it then goes to the back of the queue.
     fn run(&self) -> bool;
 }
 
-/// The threads end when this is dropped, and the queue is empty.
+/// The event loop's handle to a pool. Once it is dropped, the threads empty the queue and end.
 pub(super) struct Pool {
     shared: Arc<TaskQueue>,
-    /// The tasks of the current turn of the event loop.
+    /// The tasks pushed in the current iteration of the event loop, which are not queued yet.
     collected: Vec<Arc<dyn Task>>,
 }
 
-/// The number of tasks that run at once.
+/// Limits on the number of tasks that run at once.
 #[derive(Clone, Copy)]
 pub(super) struct PoolSize {
-    /// While the queue moves.
+    /// The limit while the queue keeps moving.
     usual: usize,
-    /// If tasks are slow or hang.
+    /// The limit when tasks are slow or hang.
     max: usize,
 }
 
@@ -54,19 +54,24 @@ struct QueueState {
     /// The number of tasks that were taken from the queue.
     taken: u64,
     threads: usize,
-    /// The threads that wait for a task, or have not begun yet.
+    /// The number of threads that wait for a task, or are still starting.
     idle: usize,
+    /// Whether a thread stands by, to step in if the queued tasks wait too long.
     has_standby: bool,
-    /// Rises whenever the running threads are written off as blocked.
+    /// Incremented whenever the standby thread times out, and so declares all running threads
+    /// blocked.
     epoch: u64,
-    /// The threads that run a task which they took in this epoch.
+    /// The number of threads that run a task and do not count as blocked, because they took it in
+    /// the current epoch.
     active: usize,
-    /// The threads that run any task.
+    /// The number of threads that run a task, blocked or not.
     running: usize,
     is_closed: bool,
 }
 
+/// How long a task may wait before a further thread takes it.
 const DELAY: Duration = Duration::from_millis(2);
+/// Replaces `DELAY` once the usual number of threads is running.
 const STUCK: Duration = Duration::from_millis(10);
 /// A thread beyond the usual number ends after this time without a task.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -108,7 +113,7 @@ impl Pool {
         self.collected.push(task);
     }
 
-    /// Gives the tasks of a turn to the threads, with one wake-up.
+    /// Queues the collected tasks for the threads, with one wake-up.
     pub(super) fn hand_off(&mut self) {
         if self.collected.is_empty() {
             return;
@@ -181,7 +186,8 @@ impl TaskQueue {
         }
     }
 
-    /// `None` if this thread is no longer needed.
+    /// Sleeps until woken. Returns `None` if this thread is surplus and has been idle for
+    /// `IDLE_MAX`, so that it should end.
     fn await_task<'a>(
         &self,
         mut state: MutexGuard<'a, QueueState>,
@@ -219,6 +225,8 @@ impl TaskQueue {
         state
     }
 
+    /// Waits for one delay. If the queue has not advanced enough meanwhile, declares the running
+    /// threads blocked, so that this thread may take a task.
     fn stand_by<'a>(&self, mut state: MutexGuard<'a, QueueState>) -> MutexGuard<'a, QueueState> {
         let is_busy = state.running >= self.size.usual;
         let expected = if is_busy { 1 } else { state.queue.len() as u64 };

@@ -26,7 +26,8 @@ const OF_THE_HOST: [&str; 5] = [
     "spin_timeout",
 ];
 
-/// Handles the requests of a turn, in order.
+/// Passes the requests of one event loop iteration to their replicas, in order. Consecutive
+/// requests for the same replica are passed together.
 pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey, Request)>) {
     let mut requests = requests.drain(..);
     while let Some(&(key, _)) = requests.as_slice().first() {
@@ -34,7 +35,8 @@ pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey
             .as_slice()
             .iter()
             .take_while(|(other, _)| *other == key);
-        // Release the whole batch at once: proposing threads contend for these counters.
+        // Return the backpressure quota of all these proposals at once, because the proposing
+        // threads contend for its counters.
         if let Some(workers) = groups.workers(key) {
             workers
                 .shared
@@ -46,7 +48,7 @@ pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey
         groups.input(key, &mut run, Shell::on_request);
         match groups.stop_reason_of(key) {
             Some(reason) => run.for_each(|request| request.fail(reason)),
-            // The callers get the reason from their handles.
+            // Dropping a request wakes its caller, which then gets the stop reason from its handle.
             None => run.for_each(drop),
         }
     }
@@ -75,7 +77,8 @@ impl Shell {
         }
     }
 
-    /// A host has a link with each member, so a huge membership would delay all its groups.
+    /// Rejects a change that would give a hosted group more than `MEMBERS_MAX` members. A host
+    /// exchanges heartbeats with each member, so a huge membership would delay all its groups.
     fn check_change_size(
         &self,
         replica: &Replica,
@@ -123,7 +126,8 @@ impl Shell {
 
         let group = shared.identity.group;
         for change in &changes {
-            // A reload changes all groups of a host.
+            // A host logs at the debug level, because reloading its configuration changes every
+            // group.
             match is_lone {
                 true => tracing::info!(%group, %change, "setting changed"),
                 false => tracing::debug!(%group, %change, "setting changed"),

@@ -22,27 +22,29 @@ use crate::snapshot::ContentDigest;
 use crate::store::{SnapshotRead, SnapshotStore as _};
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
 
-/// The space that stays free beside the scratch file of a state that is sent without a snapshot.
+/// The disk space that must stay free if the state machine writes a scratch file in order to send
+/// its data without a stored snapshot.
 const SCRATCH_MARGIN_BYTES: u64 = 8 << 20;
 
 pub(super) enum SnapshotJob {
-    /// Write out a view, unless the store has an intact snapshot of the same entry. Leave
-    /// `free_min` bytes of the disk.
+    /// Store a point-in-time view of the state machine as a snapshot, unless the store has an
+    /// intact snapshot at the same entry. Leave `free_min` bytes of the disk free.
     Write {
         frozen: Box<Frozen>,
         free_min: u64,
     },
-    /// Show that a staged backup loads.
+    /// Check that a fully received backup can be restored, without changing the state machine.
     TryBackup(Box<Trial>),
-    /// Compute the digest of a frozen state.
+    /// Compute the digest of a point-in-time view of the state machine.
     Digest(Box<DigestJob>),
+    /// Save a copy of diverged data before it is replaced.
     KeepCopy(Box<CopyJob>),
     /// Open the newest snapshot and give it to the transport.
     Send(Delivery),
-    /// Give a state to the transport without storing it.
+    /// Stream the state machine's data to the transport, without storing a snapshot.
     SendState(Box<UnstoredState>),
-    /// Remove old snapshots, of those that end at `through` or before, except `count`: the newest,
-    /// and `spared`.
+    /// Of the snapshots that end at or before `through`, keep `count` and remove the rest. The
+    /// newest ones are kept, and the one that ends at `spared`.
     Retain {
         count: usize,
         through: LogIndex,
@@ -52,12 +54,13 @@ pub(super) enum SnapshotJob {
     StartReplay(ReplayStart),
 }
 
-/// Stores a copy of a state that is about to be healed.
+/// Saves a copy of a state machine's diverged data before a healing replaces that data.
 pub(super) struct CopyJob {
     pub(super) order: CopyOrder,
-    /// The bytes of the disk that it must leave.
+    /// The disk space that must stay free, in bytes.
     pub(super) free_min: u64,
-    /// The directory of a host, which outlasts that of a replica. `None` for a lone node.
+    /// The host's data directory. The copy goes there, because a replica's own directory is deleted
+    /// with the replica. `None` for a lone node.
     pub(super) directory: Option<PathBuf>,
 }
 
@@ -104,7 +107,8 @@ impl Worker for SnapshotWorker {
 }
 
 impl SnapshotWorker {
-    /// A long write is given up when the replica stops, because no caller waits for it then.
+    /// The helper that reads and writes snapshots. It aborts a long write when the replica stops,
+    /// because no caller waits for the write then.
     fn keeper<'a>(&'a self, context: &'a Context) -> SnapshotKeeper<'a> {
         SnapshotKeeper::new(&self.snapshots, &context.shared.is_closed)
     }
@@ -138,8 +142,9 @@ impl SnapshotWorker {
         Completion::Copied(kept.map_err(|error| error.to_string()))
     }
 
-    /// Blocks until the transport has read the state. If the two views differ, the receiver's CRC
-    /// check fails.
+    /// Streams the state machine's data to a follower, and blocks until the transport has read it.
+    /// It uses two views of the same data: the first to compute size and checksum, the second to
+    /// send. If they differ, the receiver's CRC check fails.
     fn send_state(&self, state: UnstoredState, context: &Context) {
         let UnstoredState { delivery, views } = state;
         let fail = |detail| context.complete(Completion::StateNotSent(delivery.clone(), detail));
@@ -208,13 +213,15 @@ impl SnapshotWorker {
     }
 }
 
-/// Reads for a transport, and tells the node if reading fails, because a transport cannot
-/// distinguish a corrupt file from a broken connection.
+/// Wraps a snapshot that the transport reads, and tells the node if reading fails, because a
+/// transport cannot distinguish a corrupt file from a broken connection.
 struct Watched<F> {
     data: Box<dyn SnapshotRead>,
+    /// Called with the error text if the snapshot cannot be read.
     unreadable: F,
-    /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may
-    /// be wrong, and the snapshot is read again.
+    /// Whether the transfer resumes after bytes that the receiver already has. A checksum error may
+    /// then come from the receiver's part, so it is not reported as local corruption, and the
+    /// snapshot is read again.
     resumes: bool,
 }
 

@@ -1,5 +1,6 @@
 //! Waits for all sources of the event loop's input at once (the transport, the workers, the callers
-//! and the timer), and takes a bounded batch from each, so that none starves the others.
+//! and the timer), and takes a bounded batch from each, so that none starves the others. One
+//! iteration of the event loop is called a *turn*.
 
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
@@ -21,15 +22,17 @@ pub(super) struct Sources<Call> {
     inbox: InboxReceiver,
     reports: mpsc::UnboundedReceiver<Report>,
     pub(super) requests: mpsc::UnboundedReceiver<(ReplicaKey, Request)>,
+    /// Requests that callers have collected into batches (`replica/requests/call_batch.rs`).
     pub(super) gathered: BatchReceiver,
-    /// `None` if there is no handle of a host.
+    /// `None` for a lone node, and once all `Host` handles are dropped.
     calls: Option<mpsc::UnboundedReceiver<Call>>,
     timer: Timer,
     flags: Flags,
     pub(super) batch: Batch<Call>,
 }
 
-/// One for each source. Most turns have input from only one.
+/// A flag for each source, raised when that source wakes the task. Most turns have input from only
+/// one source, so the others need not be polled.
 struct Flags {
     control: WakeFlag,
     reports: WakeFlag,
@@ -42,12 +45,15 @@ struct Flags {
 
 /// The input of one turn.
 pub(super) struct Batch<Call> {
+    /// Input from the transport's lane for small, urgent messages, such as heartbeats and votes.
     pub(super) control: Vec<Inbound>,
+    /// The results of the workers' jobs.
     pub(super) reports: Vec<Report>,
+    /// Input from the transport's lane for log entries.
     pub(super) bulk: Vec<Inbound>,
     pub(super) requests: Vec<(ReplicaKey, Request)>,
     pub(super) calls: Vec<Call>,
-    /// Whether every handle was dropped.
+    /// Whether every handle was dropped, so that the host must shut down.
     pub(super) deserted: bool,
 }
 
@@ -55,7 +61,8 @@ pub(super) struct Batch<Call> {
 const MESSAGES_A_TURN: usize = 256;
 /// The number of requests that one turn takes. Larger batches are cheaper for each request.
 const REQUESTS_A_TURN: usize = 4_096;
-/// The number of reports that one turn takes. One commit has a report for each group.
+/// The number of reports that one turn takes. One group commit of the log produces a report for
+/// each group.
 const REPORTS_A_TURN: usize = 1_024;
 
 impl<Call> Sources<Call> {
@@ -142,14 +149,15 @@ impl<Call> Sources<Call> {
                 .is_some()
     }
 
-    /// Adds the gathered calls to the input of the turn that begins `now`, if they are due.
+    /// Adds the batched requests in `gathered` to the input of the turn that begins `now`, if they
+    /// are due.
     pub(super) fn take_gathered(&mut self, now: Timestamp) {
         self.gathered
             .take(now, REQUESTS_A_TURN, &mut self.batch.requests);
     }
 
-    /// The number of requests that wait. A batch counts as any number, because no further call will
-    /// join it.
+    /// The number of waiting requests, for deciding when to stop spinning. `usize::MAX` if a batch
+    /// in `gathered` is due, because no further request will join that batch.
     pub(super) fn requests_waiting(&self) -> usize {
         match self.gathered.is_due() {
             true => usize::MAX,
@@ -183,7 +191,7 @@ impl Flags {
 }
 
 impl<Call> Batch<Call> {
-    /// Whether it has a read, or a message that may confirm one.
+    /// Whether this input has a client's read, or a message that may confirm one.
     pub(super) fn has_reads(&self) -> bool {
         let may_confirm = |inbound: &Inbound| match inbound {
             Inbound::Message(message, _) | Inbound::Envelope { message, .. } => matches!(

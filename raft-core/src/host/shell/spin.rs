@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use crate::replica::clock::stopwatch;
 
-/// Spins as long as that pays.
+/// Busy-waits, and backs off exponentially while no call arrives in time.
 pub(super) struct Spin {
     timeout: Duration,
-    /// The number of spins to skip after the next one that is in vain.
+    /// The number of spins to skip after the next spin in which no call arrives.
     backoff: u32,
     /// The number of spins still to skip.
     skips: u32,

@@ -57,7 +57,7 @@ use crate::store::rng::entropy;
 use crate::store::{HostStore, SnapshotStore};
 use crate::transport::{HostIdentity, Inbox, InboxReceiver, Transport};
 
-/// The parts of a host whose stores are read.
+/// Everything needed to start a host, once its stores have been read.
 pub(in crate::host) struct Launch {
     pub(in crate::host) identity: HostIdentity,
     pub(in crate::host) config: Config,
@@ -71,7 +71,8 @@ pub(in crate::host) struct Launch {
 pub(in crate::host) struct Reception {
     pub(super) inbox: Inbox,
     pub(super) inbound: InboxReceiver,
-    /// The gate around a lone node's snapshots. A host's replicas each bring their own.
+    /// The transport's access to a lone node's snapshot store (see `snapshot_gate`). `None` on a
+    /// host, where each replica has its own.
     lone_gate: Option<GateGuard>,
 }
 
@@ -125,11 +126,12 @@ enum Stored {
     },
 }
 
-/// The first handles.
+/// The handles and channels that the caller of `start` gets.
 pub(in crate::host) struct Started {
     pub(in crate::host) common: Arc<HandleState>,
     pub(in crate::host) requests: Requests,
     pub(in crate::host) calls: Calls,
+    /// The handle of a lone node's only replica. `None` for a host.
     pub(in crate::host) lone: Option<Node>,
 }
 
@@ -237,7 +239,8 @@ async fn serve(
     let (started, event_loop) = match assembled {
         Ok(assembled) => assembled,
         Err(error) => {
-            // A transport that did not start may be a clone of one that serves a different node.
+            // Do not stop a transport that failed to start: it may be a clone of one that serves a
+            // different node.
             if !matches!(error, StartError::Transport { .. }) {
                 transport.stop();
             }

@@ -17,21 +17,22 @@ use crate::replica::api::error::panic_message;
 
 pub(super) type Reports = mpsc::UnboundedSender<Report>;
 
-/// Threads that end when the event loop drops their queues. A clone starts threads of the same
-/// host.
+/// Starts and joins the threads of one host. A thread ends when the event loop drops its job queue.
+/// Clones share the list of threads.
 #[derive(Clone)]
 pub(super) struct Threads {
     node: NodeId,
     span: Span,
     /// Keeps the channel of the reports open, even if no thread uses it.
     pub(super) reports: Reports,
-    /// Whether the pools have no threads, and work on that of the event loop.
+    /// Whether this is a simulation, in which the pools start no threads, and the event loop runs
+    /// their tasks.
     pub(super) are_simulated: bool,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
 }
 
 impl Threads {
-    /// No threads yet. The receiver gets the reports of later ones.
+    /// Creates an empty set of threads, and the receiver for their reports.
     pub(super) fn new(node: NodeId, span: Span) -> (Self, mpsc::UnboundedReceiver<Report>) {
         let (reports, reported) = mpsc::unbounded_channel();
         let threads = Self {
@@ -53,7 +54,7 @@ impl Threads {
         let (reports, span) = (self.reports.clone(), self.span.clone());
         let run = move || {
             let _entered = span.enter();
-            // The values of the body are dropped with it, and never used again.
+            // `AssertUnwindSafe` holds, because a panic drops everything that `body` owns.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| body(&reports))) {
                 let message = panic_message(panic.as_ref());
                 // Fails if the event loop has ended.
@@ -62,7 +63,8 @@ impl Threads {
         };
         let thread = Builder::new().name(format!("raft-{}-{place}", self.node));
         let mut threads = self.threads.lock();
-        // A pool ends the threads that it no longer needs, and a handle would keep their stacks.
+        // Drop the handles of finished threads, such as a pool's surplus ones, to free their
+        // stacks.
         threads.retain(|thread| !thread.is_finished());
         threads.push(thread.spawn(run)?);
         Ok(())

@@ -1,8 +1,8 @@
 //! The only timer of the event loop.
 //!
-//! A timer of the runtime that is more than 64 ms away wakes the thread twice: first to sort it
-//! into a finer slot, and then to fire. An idle leader does little else. So on Linux a node with a
-//! runtime of its own uses a timer of the system.
+//! A Tokio timer that is more than 64 ms away wakes the thread twice: first to move it to a finer
+//! level of the timer wheel, and then to fire. For an idle leader, that is much of its work. So on
+//! Linux, a node with a runtime of its own uses a system timer (`timerfd`).
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,12 +14,13 @@ use self::system::SystemTimer;
 use crate::replica::clock::Clock;
 use crate::time::Timestamp;
 
-/// A follower's deadline moves with every message, by a random distance. The timer follows it to
-/// later times only now and then: to move it each time would slow a busy node, and to leave it
-/// would wake an idle node for nothing.
+/// A timer that may fire early. A follower's election deadline moves with every message, and the
+/// timer is postponed only occasionally: resetting it each time would slow a busy node, and never
+/// postponing it would wake an idle node for nothing.
 pub(super) struct Timer {
     /// `None` if the system has no such timer, or could not set it.
     system: Option<SystemTimer>,
+    /// The Tokio timer, used if `system` is `None`.
     sleep: Pin<Box<Option<Sleep>>>,
     /// The time at which the timer fires. `None` if it has fired.
     armed: Option<Timestamp>,
@@ -49,13 +50,13 @@ impl Timer {
         }
     }
 
-    /// Whether the timer runs in real time, whatever a test does to the runtime.
+    /// Whether this is a system timer, which runs in real time even if a test pauses Tokio's clock.
     pub(super) fn is_of_system(&self) -> bool {
         self.system.is_some()
     }
 
-    /// Makes the timer fire at `due` or earlier. `now` is the time of the last turn. Returns
-    /// whether the timer was moved; it must then be polled again.
+    /// Makes the timer fire at `due` or earlier. `now` is the time of the event loop's last
+    /// iteration. Returns whether the timer was moved; it must then be polled again.
     pub(super) fn arm(&mut self, clock: &Clock, now: Timestamp, due: Option<Timestamp>) -> bool {
         let Some(due) = due else { return false };
         let is_recent = now.since(self.set_at) < PAUSE;
@@ -101,7 +102,7 @@ mod system {
     };
     use tokio::net::unix::pipe::Receiver;
 
-    /// The runtime watches the timer as it would watch a pipe. Its `AsyncFd` would need unsafe
+    /// A `timerfd`, registered with Tokio as if it were a pipe, because `AsyncFd` would need unsafe
     /// code.
     pub(super) struct SystemTimer(Receiver);
 
@@ -126,8 +127,9 @@ mod system {
         /// May also be ready for a time that was set before the current one.
         pub(super) fn poll_expired(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
             ready!(self.0.poll_read_ready(context))?;
-            // This error makes the runtime wait for the next expiration. The count of expirations
-            // need not be read, because setting the timer clears it.
+            // Returning `WouldBlock` clears Tokio's readiness, so that it waits for the next
+            // expiration. The count of expirations need not be read, because setting the timer
+            // clears it.
             let _: io::Result<()> = self.0.try_io(|| Err(io::ErrorKind::WouldBlock.into()));
             Poll::Ready(Ok(()))
         }

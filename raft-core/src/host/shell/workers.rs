@@ -45,14 +45,15 @@ pub(in crate::host) struct Shell {
     pub(super) common: Arc<HandleState>,
     pub(super) clock: Clock,
     pub(super) transport: Arc<dyn Transport>,
-    /// Keeps the lanes open after the transport has dropped its own handle.
+    /// Keeps the inbox's channels open after the transport has dropped its own handle.
     pub(super) inbox: Inbox,
-    /// The gate around a lone node's snapshots, until its replica runs.
+    /// The transport's access to a lone node's snapshot store (see `snapshot_gate`). It is held
+    /// here until the replica's workers take it.
     pub(super) lone_gate: Option<GateGuard>,
     pub(super) reports: Reports,
     pub(super) log: Log,
     pub(super) pools: Pools,
-    /// `None` for a lone node.
+    /// The factory of the groups' state machines. `None` for a lone node.
     pub(super) machines: Option<Arc<dyn StateMachines>>,
     pub(super) session_meter: Option<SessionMeter>,
     /// `None` if the free space of the disk is not watched.
@@ -60,19 +61,24 @@ pub(in crate::host) struct Shell {
     pub(super) spin: Spin,
     /// The reports of the work that the event loop has done itself.
     pub(super) done: Vec<Report>,
-    /// Empty buffers for the jobs of state machines on the event loop. An idle replica keeps none.
+    /// Empty job buffers for reuse by the state machines that run on the event loop, so that an
+    /// idle replica needs no buffer of its own.
     pub(super) spare_jobs: Vec<Vec<Job>>,
+    /// The callers that wait for a replica to be created, started or deleted.
     pub(super) callers: HostCallers<Arc<ReplicaShared>>,
-    /// Each is called after every turn, until it returns true.
+    /// The checks of callers that wait for a condition. Each runs after every iteration of the
+    /// event loop, until it returns true.
     pub(super) conditions: Vec<Condition>,
-    /// The groups with the internal label. Listeners hear nothing of them.
+    /// The internal groups, which store the cluster directory. Their events are not published to
+    /// subscribers.
     pub(super) internal: Vec<GroupId>,
 }
 
 pub(in crate::host) type Answer = HostAnswer<Arc<ReplicaShared>>;
 type Condition = Box<dyn FnMut(&Groups<Shell>) -> bool + Send>;
 
-/// A pool is `None` if the event loop does its work.
+/// The host's thread pools. A pool is `None` if its work never blocks, so that the event loop does
+/// it.
 pub(super) struct Pools {
     pub(super) snapshots: Pool,
     pub(super) readers: Option<Pool>,
@@ -80,7 +86,8 @@ pub(super) struct Pools {
     pub(super) lifecycle: Option<Pool>,
 }
 
-/// The workers of one replica, with its jobs of the current turn. A thread gets them together.
+/// The workers of one replica, and the jobs collected for them in the current iteration of the
+/// event loop. A worker gets those jobs together.
 pub(in crate::host) struct Workers {
     pub(super) shared: Arc<ReplicaShared>,
     inbox: Inbox,
@@ -97,11 +104,12 @@ pub(in crate::host) struct Workers {
 enum MachineThread {
     Pool,
     EventLoop,
-    /// It belongs to the event loop, and a snapshot thread does one job that needs the stores.
-    /// Later jobs wait.
+    /// The state machine normally runs on the event loop, but a snapshot thread is now doing one
+    /// job for it that may block on the stores. Later jobs wait.
     Lent,
 }
 
+/// A step in the start or deletion of a replica, as a task for a pool.
 struct LifecycleTask {
     job: Mutex<Option<LifecycleJob>>,
     machines: Arc<dyn StateMachines>,
@@ -284,7 +292,8 @@ impl Driver for Shell {
                 .post(std::mem::take(&mut workers.jobs), pool);
         }
 
-        // The transport rejects snapshots that are no longer useful.
+        // Tell the transport the term and the index up to which snapshots are of no use, so that it
+        // can reject those.
         let (term, _) = replica.raft().term_and_commit();
         workers
             .inbox
@@ -373,7 +382,7 @@ impl Shell {
         workers.snapshots.post(vec![job], &mut self.pools.snapshots);
     }
 
-    /// Gives the work of a turn to the threads.
+    /// Gives the jobs collected in this iteration of the event loop to the threads.
     pub(super) fn hand_off(&mut self) {
         self.log.hand_off();
         let pools = &mut self.pools;
@@ -402,7 +411,8 @@ impl Shell {
         self.callers.add(group, awaited, reply, self.clock.now());
     }
 
-    /// Answers after the first turn at whose end `condition` returns a value.
+    /// Sends `reply` the first value that `condition` returns. The condition is checked after each
+    /// iteration of the event loop.
     pub(in crate::host) fn await_condition<T: Send + 'static>(
         &mut self,
         condition: impl Fn(&Groups<Self>) -> Option<T> + Send + 'static,
@@ -446,8 +456,8 @@ impl Shell {
         None
     }
 
-    /// Does the jobs before the next one that needs the stores. For that one, the machine goes to a
-    /// snapshot thread.
+    /// Runs the state machine's jobs on the event loop, up to the first one that may block on the
+    /// stores. If that job is next, a snapshot thread runs it instead.
     fn apply_in_place(&mut self, workers: &mut Workers) -> Option<Completion> {
         if workers.machine != MachineThread::EventLoop || workers.jobs.is_empty() {
             return None;

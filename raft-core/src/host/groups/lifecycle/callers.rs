@@ -15,9 +15,9 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Awaited {
-    /// The group is bootstrapped. With the time that the caller waits.
+    /// The new group is bootstrapped. The value is the caller's timeout.
     Created(Duration),
-    /// A group that exists already has a leader. With the time that the caller waits.
+    /// A group that already existed has a leader. The value is the caller's timeout.
     Led(Duration),
     /// The replica runs.
     Started,
@@ -25,8 +25,8 @@ pub enum Awaited {
     Deleted,
 }
 
-/// The answer to [`Awaited::Started`] has the replica's handle, because the replica may have
-/// stopped again when the caller runs.
+/// The answer to a waiting caller. For [`Awaited::Started`] it carries the replica's handle,
+/// because the replica may have stopped again before the caller could look it up.
 pub type HostAnswer<H> = Result<Option<H>, GroupError>;
 
 /// The waiting callers. The driver keeps them, and `H` is its handle of a replica.
@@ -62,7 +62,7 @@ impl<H> HostCallers<H> {
         reply: oneshot::Sender<HostAnswer<H>>,
         now: Timestamp,
     ) {
-        // A replica that hangs would otherwise collect the callers that have given up.
+        // Forget the callers that have given up, or they would pile up behind a replica that hangs.
         self.answer(group, |caller| caller.reply.is_closed().then_some(Ok(None)));
         let deadline = match awaited {
             Awaited::Created(within) | Awaited::Led(within) => now + within,
@@ -91,11 +91,13 @@ impl<H> HostCallers<H> {
             }
             HostEvent::Deleted(group) => self.answer(group, |caller| match caller.awaited {
                 Awaited::Deleted => Some(Ok(None)),
-                // The replica may have given way to that of a different creation.
+                // Keep waiting: the replica may have been deleted in favour of a concurrent
+                // creation of the same group, which will replace it.
                 Awaited::Led(_) => None,
                 Awaited::Created(_) | Awaited::Started => Some(Err(GroupError::Deleted(group))),
             }),
-            // A replica that did not start can still be deleted.
+            // Two failures do not end the wait: a replica that did not start can still be deleted,
+            // and a group that exists is what `Led` waits on.
             HostEvent::Failed { group, ref error } => self.answer(group, |caller| {
                 let goes_on = matches!(
                     (caller.awaited, error),
@@ -145,7 +147,8 @@ impl<H> HostCallers<H> {
                 None => self.waiting.entry(group).or_default().push(caller),
             }
         }
-        // Callers may share a deadline.
+        // Insert the remaining callers' deadlines again, because an answered caller may have had
+        // the same one.
         let left = self.waiting.get(&group).into_iter().flatten();
         self.deadlines
             .extend(left.map(|caller| (caller.deadline, group)));

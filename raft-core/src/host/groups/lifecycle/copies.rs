@@ -5,9 +5,9 @@
 //! bring back   delete what the host has of the group -> fill the stores -> store the record -> remove the copy -> start
 //! ```
 //!
-//! While a copy is being brought back, the catalog shows an unfinished deletion, until the
-//! replica's record is stored. So after a crash the host erases the half-filled stores, and keeps
-//! the tombstone and the copy.
+//! While a copy is being brought back, the host's catalog shows an unfinished deletion, until the
+//! replica's catalog record is stored. So after a crash the host erases the half-filled stores, and
+//! keeps the tombstone (the record of the deletion) and the copy.
 
 use std::cmp::Reverse;
 use std::ops::Bound;
@@ -35,6 +35,7 @@ use crate::replica::requests::request::ReplicaKey;
 use crate::store::{StoreError, Stores};
 
 const PAGE_MAX: usize = 1_000;
+/// The largest number of groups in `CopySums::groups`.
 const NAMED_GROUPS_MAX: usize = 10;
 /// The time until an expired copy that is still needed, or whose removal has failed, is looked at
 /// again.
@@ -50,7 +51,7 @@ impl<D: Driver> Groups<D> {
         let mut bytes = 0;
         for (copy, age) in stored.copies {
             bytes += copy.bytes;
-            // If the limit was lowered, the oldest copies go.
+            // If the size limit was lowered, the oldest copies expire at once.
             let left = match bytes <= limits.set_aside_bytes_max {
                 true => limits.set_aside_age_max.saturating_sub(age),
                 false => Duration::ZERO,
@@ -132,8 +133,8 @@ impl<D: Driver> Groups<D> {
         hosted.is_some_and(Hosted::has_no_data)
     }
 
-    /// The stores of a group that does not run are open: to be copied, or to be filled after they
-    /// were erased.
+    /// Handles the opened stores of a replica that does not run. If they are not erased yet, they
+    /// are saved to a copy. Otherwise they are filled from the copy that is being brought back.
     pub(in crate::host::groups) fn on_stores_lent(
         &mut self,
         key: ReplicaKey,
@@ -207,7 +208,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The record of a replica that is brought back is durable.
+    /// Removes the copy of a replica that was brought back, now that its catalog record is durable.
     pub(super) fn on_returned(&mut self, key: ReplicaKey, group: GroupId) {
         if let Some(returning) = self.copies.returns.get(&group) {
             self.work_on_copy(key, returning.name, Step::Retire);
@@ -227,7 +228,7 @@ impl<D: Driver> Groups<D> {
             tracing::warn!(%group, error, "the files of a copy stay until the host restarts");
         }
 
-        // An incomplete copy may have data that the replica lacks.
+        // Keep an incomplete copy, because it may have data that the replica lacks.
         match held.copy.problem {
             Some(_) => self.copies.end_use(name),
             None => self.copies.remove(name),
@@ -292,8 +293,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Whether the copy may have the last data of its group: this host knows neither that the group
-    /// works, nor that it is gone.
+    /// Whether the copy may have the last data of its group, because this host knows neither that
+    /// the group works, nor that it was destroyed.
     fn may_be_needed(&self, copy: &ReplicaCopy) -> bool {
         if self.slots.key_of(copy.group).is_none() {
             return copy.cause != "destroyed" && self.destruction(copy.group).is_none();
@@ -301,7 +302,8 @@ impl<D: Driver> Groups<D> {
 
         !self.slots.running(copy.group).is_some_and(|hosted| {
             let counted = &hosted.counted;
-            // A group that has started again, or was recovered, may lack entries of the copy.
+            // A group that was bootstrapped anew, or recovered from a lost quorum, may lack entries
+            // that the copy has.
             let has_come_as_far = hosted.replica.applied() >= copy.last.index;
             has_come_as_far
                 && counted.leader.is_some()
@@ -344,8 +346,8 @@ impl<D: Driver> Groups<D> {
         self.copies.end_use(name);
     }
 
-    /// Drops one expired copy, and retries one failed deletion. The next turn comes at once if more
-    /// are due.
+    /// Drops one expired copy, and retries one failed deletion. If more are due, the event loop
+    /// calls this again at once.
     pub(in crate::host::groups) fn wake_copies(&mut self) {
         if let Some(&(_, number)) = self
             .copies

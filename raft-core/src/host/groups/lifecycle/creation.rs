@@ -3,8 +3,9 @@
 //!
 //! An invitation always works the same way. A host answers a message for a group that it lacks with
 //! the notice `Unknown`. A leader then sends `Create`, and so does a voter before the first
-//! election of a new or recovered group. Votes and snapshots create nothing (rule 197). So a host
-//! that has lost its disk gets all its groups back from their leaders.
+//! election of a new or recovered group. Vote requests and snapshots never create a replica, so a
+//! stale member cannot bring one back (rule 197). So a host that has lost its disk gets all its
+//! groups back from their leaders.
 
 use bytes::Bytes;
 
@@ -46,7 +47,8 @@ impl<D: Driver> Groups<D> {
             )));
         }
 
-        // A creation that has failed may be repeated.
+        // The tombstone (the record of a deletion) of a replica that was discarded before its
+        // bootstrap does not block the ID, so a failed creation may be repeated.
         let blocks = |tombstone: &Tombstone| {
             tombstone.cause != Cause::Discarded || tombstone.founding.is_some()
         };
@@ -76,8 +78,9 @@ impl<D: Driver> Groups<D> {
         Ok(())
     }
 
-    /// Starts a replica that has lost its label with the caller's, if the caller names no member
-    /// that could tell the label.
+    /// Starts a replica whose label was lost with its catalog record, using the label in `info`.
+    /// That is done only if `membership` is this host alone, so that no other member could tell the
+    /// label.
     pub(in crate::host) fn offer_label(&mut self, info: &GroupInfo, membership: &Membership) {
         let is_alone = membership.members().keys().eq([&self.id()]);
         let slot = self
@@ -104,7 +107,8 @@ impl<D: Driver> Groups<D> {
             return Err(GroupError::Deleted(group));
         }
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
-        // A replica that has given way to a different creation comes back.
+        // The replica may have been deleted in favour of a concurrent creation, whose leader will
+        // create it again. So the caller keeps waiting.
         let Some(slot) = slot.filter(|slot| slot.tombstone.is_none()) else {
             return Ok(false);
         };
@@ -140,8 +144,9 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host::groups) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
         let destruction = self.destruction_notice(group);
-        // An invitation would be dropped now, and repeated only much later. The next message asks
-        // again.
+        // Do not answer while the replica is starting or being deleted: the resulting invitation
+        // would be dropped, and repeated only much later. The peer's next message triggers a new
+        // answer.
         let is_changing = slot.is_some_and(|slot| match slot.stage {
             Stage::Queued | Stage::Starting(_) => true,
             Stage::Running(_) | Stage::Stopped(_) => false,
@@ -154,7 +159,8 @@ impl<D: Driver> Groups<D> {
         if is_changing || !self.has_room_for_notices(peer) {
             return;
         }
-        // Only a leader would send an invitation, and the group may need this replica to elect one.
+        // Ask the peer for the lost label. Only a leader would send it in an invitation, and the
+        // group may need this replica to elect one.
         if slot.is_some_and(Slot::has_lost_record) {
             self.notify(peer, group, Notice::Identify(None));
         }
@@ -256,7 +262,8 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(in crate::host::groups) fn on_present(&mut self, from: NodeId, group: GroupId) {
-        // Most of these notices are for replicas that have invited nobody.
+        // Check without waking the replica, because most `Present` notices are for replicas that
+        // have invited nobody.
         let hosted = self.slots.running(group);
         let is_awaited = |hosted: &&Hosted<_>| {
             hosted

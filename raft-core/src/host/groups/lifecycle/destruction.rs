@@ -1,8 +1,9 @@
 //! Destroys a group on all its hosts. If the group has a quorum, it commits the destruction in its
-//! log. Otherwise one member decides alone, and the others check its claim (rule 202).
+//! log. Otherwise one member decides alone, and the others obey only if it belongs to their latest
+//! membership (rule 202).
 //!
-//! Either way each host keeps a tombstone, with which it answers the members that have not heard of
-//! the destruction.
+//! Either way each host keeps a *tombstone*, a record of the destruction, with which it answers the
+//! members that have not heard of it.
 
 use tokio::sync::oneshot;
 
@@ -23,8 +24,8 @@ use crate::report::RoleName;
 /// The number of times that the leader is asked. The pauses double from an eighth of an election
 /// timeout, and add up to 16 election timeouts.
 const ATTEMPTS_MAX: u32 = 7;
-/// The number of those while no quorum is reachable. The host may just have started, and have no
-/// links yet.
+/// The smaller number of attempts while no quorum is reachable. It is not zero, because the host
+/// may just have started, and have no links to other hosts yet.
 const UNREACHABLE_ATTEMPTS_MAX: u32 = 3;
 
 impl<D: Driver> Groups<D> {
@@ -74,7 +75,8 @@ impl<D: Driver> Groups<D> {
         }
 
         let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
-            // The replica was new, and its state machine has not opened.
+            // The replica is gone: it was new, and was dropped because its state machine failed to
+            // open.
             return self.fail_destruction(group, GroupError::Unknown(group));
         };
         let key = slot.key;
@@ -117,7 +119,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Asks the leader to append the destruction. Returns whether that is worth waiting for.
+    /// Asks the leader to append the destruction. Returns whether it may still be committed, so
+    /// that the host should wait instead of acting alone.
     fn ask_leader(&mut self, hosted: &mut Hosted<D::Workers>, attempt: u32) -> bool {
         let raft = hosted.replica.raft();
         let has_quorum = raft.reaches_quorum() && !hosted.counted.judged.has(Finding::QuorumLost);
@@ -149,7 +152,8 @@ impl<D: Driver> Groups<D> {
         may_commit
     }
 
-    /// `from` asks this replica, which it takes for the leader, to destroy the group.
+    /// Handles a request from the host `from` to destroy the group. That host believes this replica
+    /// to be the leader.
     pub(in crate::host::groups) fn on_destroy(
         &mut self,
         from: NodeId,
@@ -160,8 +164,8 @@ impl<D: Driver> Groups<D> {
             return self.say_unknown(from, group);
         };
         let is_same_group = request.is_of(hosted.founding(), hosted.epoch);
-        // A late request may be from before the sender was removed and added again, and its caller
-        // was told that it has failed.
+        // Check the request against the current membership. A delayed one may be from before the
+        // sender was removed and added again, and its caller was told that it has failed.
         let (at, membership) = hosted.replica.raft().membership_in_force();
         if is_same_group && request.reaches(from, at, membership) {
             self.visit(hosted.key, |_, hosted| {
@@ -170,7 +174,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: deletes the replica if its own log has the destruction.
+    /// At the end of an event loop iteration: deletes the replica if its own log has a committed
+    /// destruction.
     pub(in crate::host::groups) fn review_destruction(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         let Some(at) = raft.committed_destruction() else {
@@ -183,7 +188,8 @@ impl<D: Driver> Groups<D> {
             current_term: leadership.term,
         };
         if !self.delete_running_on(hosted, &evidence) && leads {
-            // The operator has brought the group back since this entry was appended.
+            // The destruction is overruled, because an operator has since brought this replica back
+            // from its copy. Undo it in the log.
             request_change(hosted, MembershipChange::revive());
         }
     }
@@ -220,7 +226,8 @@ impl<D: Driver> Groups<D> {
             return;
         };
 
-        // A replica that is starting hears it again when it knows its own log.
+        // Ignore the tombstone while the replica is starting. It is sent again, and can be judged
+        // once the replica has read its own log.
         let is_starting = slot.is_stored && matches!(slot.stage, Stage::Starting(_));
         let is_known = slot
             .tombstone
@@ -242,7 +249,8 @@ impl<D: Driver> Groups<D> {
     }
 }
 
-/// Nobody waits for the answer: a request that is rejected is repeated.
+/// Requests a membership change, and ignores the answer, because a rejected request is repeated
+/// anyway.
 fn request_change<W>(hosted: &mut Hosted<W>, change: MembershipChange) {
     let (reply, _) = oneshot::channel();
     hosted.replica.change_membership(change, reply);

@@ -5,8 +5,9 @@
 //!         -> delete the machine -> mark the tombstone complete
 //! ```
 //!
-//! A crash before the tombstone leaves the replica as it was. A later one repeats the deletion, and
-//! the group is not created again in between (rule 199).
+//! The *tombstone* is the record of the deletion in the host's catalog. A crash before it is stored
+//! leaves the replica as it was. After a later crash the host repeats the deletion, and the group
+//! is not created again in between, so no old data reaches a new replica (rule 199).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// As [`Self::delete`], for the replica that handles an input.
+    /// As [`Self::delete`], for a replica that is taken out of its slot because it is handling an
+    /// input.
     pub(super) fn delete_running(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -84,14 +86,16 @@ impl<D: Driver> Groups<D> {
     pub fn erase(&mut self, group: GroupId) -> Result<(), GroupError> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
         if let Some(slot) = self.slots.get_mut(key) {
-            // A replica that is condemned already keeps only its tombstone.
+            // If the replica is already marked for deletion, `condemn` keeps its tombstone and its
+            // disposal. So override the disposal here.
             slot.disposal = Disposal::Erase;
         }
         self.delete_on(key, &Evidence::EraseRequest);
         Ok(())
     }
 
-    /// Begins to remove the data of a condemned replica that has no open parts.
+    /// Begins to remove the data of a replica that is marked for deletion, and whose stores and
+    /// state machine are closed.
     pub(super) fn begin_erasure(&mut self, key: ReplicaKey) {
         let slot = self.slots.get(key).filter(|slot| slot.tombstone.is_some());
         let Some(slot) = slot.filter(|_| self.stop.is_none()) else {
@@ -160,14 +164,14 @@ impl<D: Driver> Groups<D> {
         self.erase_stores(key);
     }
 
-    /// Stops the deletion of a replica, because it could not be set aside.
+    /// Stops the deletion of a replica, because its copy could not be saved.
     fn spare(&mut self, key: ReplicaKey, reason: String) {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
         let group = slot.info.id;
-        // A discard that has failed must not take effect later, when the group may need the
-        // replica.
+        // Cancel a discard: it must not take effect later, when the group may need the replica. Any
+        // other deletion is retried.
         if slot
             .tombstone
             .take_if(|tombstone| tombstone.cause == Cause::Discarded)
@@ -245,13 +249,14 @@ impl<D: Driver> Groups<D> {
                 }
                 self.driver.publish(HostEvent::Deleted(group));
             }
-            // The group was destroyed meanwhile.
+            // A stronger tombstone has arrived meanwhile, because the group was destroyed. Store
+            // that one too.
             (Stage::Completing(_), _) => self.on_machine_deleted(key, Ok(())),
             _ => {}
         }
     }
 
-    /// Drops the records of a deleted replica that its slot does not have.
+    /// Drops what the host keeps about a deleted replica outside its slot.
     fn forget(&mut self, group: GroupId, tombstone: &Tombstone) {
         if let Some(ledger) = &self.settings.ledger {
             ledger.forget(group);

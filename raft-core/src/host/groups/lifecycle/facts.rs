@@ -33,7 +33,8 @@ impl<D: Driver> Groups<D> {
         deletion.is_some()
     }
 
-    /// As [`Self::delete_on`], for the replica that handles an input.
+    /// As [`Self::delete_on`], for a replica that is taken out of its slot because it is handling
+    /// an input.
     pub(super) fn delete_running_on(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -46,8 +47,9 @@ impl<D: Driver> Groups<D> {
         deletion.is_some()
     }
 
-    /// Decides, and makes sure that no caller takes a different deletion for the destruction that
-    /// it waits for.
+    /// Calls `decide`. If the replica is deleted for a reason other than the group's destruction,
+    /// fails the callers that wait for a destruction, so that they do not mistake this deletion for
+    /// it.
     fn conclude(
         &mut self,
         key: ReplicaKey,
@@ -102,8 +104,9 @@ impl<D: Driver> Groups<D> {
         let (at, in_force) = raft.membership_in_force();
         let is_empty = hosted.has_no_data() && !raft.has_lost_its_log();
 
-        // A lost record is replaced by that of any host which names this one, so it can describe a
-        // different bootstrap.
+        // Prefer the log to an origin (the catalog's record of the replica's creation) with a
+        // different bootstrap ID. That can happen because a lost record is replaced by that of any
+        // host which lists this one as a member.
         let since = match is_foreign(hosted, origin.founding()) {
             true => at,
             false => origin.since,

@@ -1,11 +1,13 @@
 //! Keeps two different groups with the same ID from mixing. That could happen if the ID is created
 //! twice at once, or again after a loss. So replicas work together only if they have the same
-//! bootstrap ID and label (rule 203).
+//! bootstrap ID (a random number that is chosen when the group is bootstrapped) and label (rule
+//! 203).
 //!
 //! Every message carries its sender's bootstrap ID. A replica that does not know that id yet holds
 //! a member's messages back until the two have compared their labels and initial members. The first
 //! election needs every initial voter, so one bootstrap ID never gets two labels. A follower also
-//! sends each leader a checksum of its label, which finds differences that are already stored.
+//! sends each leader a checksum of its label, which detects replicas that have already stored
+//! different labels.
 //!
 //! A lone node has no label, so only its bootstrap ID is compared.
 
@@ -25,7 +27,8 @@ use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch, Term};
 use crate::message::Message;
 use crate::replica::requests::request::ReplicaKey;
 
-/// The number of one member's messages that wait for the comparison. An election begins with two.
+/// The largest number of one member's messages that are held back for the comparison. An election
+/// begins with two messages.
 const HELD_MAX: usize = 4;
 
 impl<D: Driver> Groups<D> {
@@ -54,8 +57,9 @@ impl<D: Driver> Groups<D> {
     ) -> Option<Message> {
         let from = message.from;
         if is_foreign(hosted, message.founding) {
-            // The core drops the message. Only the sender may know that both hosts are members, so
-            // it must report them.
+            // The bootstrap IDs differ, so the consensus core will drop the message. Tell the
+            // sender, which may be the only one of the two that knows both to be members, and so
+            // must report the conflict.
             if self.has_room_for_notices(from) {
                 let own = self.introduction(hosted)?;
                 self.notify(from, hosted.group, Notice::Identity(own));
@@ -72,7 +76,8 @@ impl<D: Driver> Groups<D> {
         let outcome = known.map_or(IdentityMatch::Unknown, |check| check.outcome);
         let is_identified = raft.founding().is_some()
             || (hosted.founding.is_some() && hosted.founding == message.founding);
-        // An invitation with the bootstrap entry itself may be from a bootstrap that has failed.
+        // Whether the bootstrap ID in this replica's invitation can be trusted. If the invitation
+        // carried the bootstrap entry itself, that bootstrap may have failed since.
         let is_final = hosted.since.index > INITIAL.index.next() || raft.has_lost_its_log();
 
         if !is_identified && hosted.founding.is_some() && is_final {
@@ -103,7 +108,7 @@ impl<D: Driver> Groups<D> {
         None
     }
 
-    /// The group as this replica knows it.
+    /// The group's label, epoch and latest membership, as this replica knows them.
     pub(super) fn current_origin(&self, hosted: &Hosted<D::Workers>) -> Origin {
         let facts = self.facts(hosted);
         let slot = self.slots.get(hosted.key);
@@ -228,9 +233,11 @@ impl<D: Driver> Groups<D> {
         own: &Origin,
         theirs: &Origin,
     ) -> bool {
-        // A vote may have elected a leader already.
+        // A replica that may have voted must stay, because its vote may have elected a leader
+        // already.
         let has_voted = hosted.replica.raft().leadership().term > INITIAL.term;
-        // A creation that does not need the vote of `from` can still succeed.
+        // This creation is blocked only if it needs the vote of `from`. Otherwise it can still
+        // succeed.
         let is_blocked = hosted.replica.raft().membership_in_force().1.is_voter(from);
         let is_bootstrapped = theirs.founding().is_some();
         let gives_way = !has_voted
@@ -246,8 +253,9 @@ impl<D: Driver> Groups<D> {
         gives_way
     }
 
-    /// At the end of a turn: stores the bootstrap ID in the catalog once it is final. From then on
-    /// the replica never bootstraps again, even if its data is lost (rule 204).
+    /// At the end of an event loop iteration: stores the bootstrap ID in the host's catalog once it
+    /// is final. From then on the replica never bootstraps again, even if its data is lost, because
+    /// that would create a second group (rule 204).
     pub(in crate::host::groups) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         let Some(founding) = raft.founding() else {
@@ -297,8 +305,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Lists a group whose record is lost. The label chooses the state machine, so the replica
-    /// cannot start without it.
+    /// Adds a stopped replica for a group whose catalog record is lost. The label in that record
+    /// chooses the state machine, so the replica cannot start until it learns the label.
     pub(super) fn await_label(&mut self, group: GroupId) {
         let error = GroupError::LabelLost(group);
         tracing::warn!(%error, "a replica did not start");
@@ -370,7 +378,7 @@ pub(super) fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> b
     both.is_some_and(|(own, theirs)| own != theirs)
 }
 
-/// `peer` no longer runs a replica with a different bootstrap ID.
+/// Forgets that `peer` ran a replica with a different bootstrap ID, because it no longer does.
 pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
     hosted
         .identity_checks

@@ -1,8 +1,8 @@
 //! Starts the stored replicas when the host starts, and restarts replicas that fail, with backoff.
 //!
-//! The host opens its links only afterwards, or the other hosts would keep sending to replicas that
-//! cannot answer. But it waits only while the starts make quick progress, so that a slow state
-//! machine delays no other group.
+//! The host opens its links to the other hosts only afterwards, or the other hosts would keep
+//! sending to replicas that cannot answer. But it waits only while the starts make quick progress,
+//! so that a slow state machine delays no other group.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::time::Timestamp;
 
 /// The host opens its links if no start has progressed for this many election timeouts.
 const STALL_TIMEOUTS: u32 = 10;
-/// Each step of a start lets the host wait this much longer.
+/// Each completed step of a replica's start extends the host's wait by this much.
 const STEP_ALLOWANCE: Duration = Duration::from_millis(10);
 /// The longest pause before a failed start is repeated. The first one is an election timeout.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -81,13 +81,13 @@ impl<D: Driver> Groups<D> {
         self.now + STALL_TIMEOUTS * self.settings.config.election_timeout
     }
 
-    /// A step of some replica's start is done.
+    /// Extends the host's wait, because a step of some replica's start is done.
     pub(super) fn note_start_step(&mut self) {
         let later = self.agenda.opens_at + STEP_ALLOWANCE;
         self.agenda.opens_at = later.min(self.latest_opening());
     }
 
-    /// A replica runs, or has failed to start.
+    /// Records that a replica's start is over: it runs, or has failed to start.
     pub(super) fn end_start(&mut self, key: ReplicaKey) {
         let slot = self.slots.get_mut(key);
         if !slot.is_some_and(|slot| std::mem::take(&mut slot.is_awaited)) {
@@ -118,7 +118,8 @@ impl<D: Driver> Groups<D> {
 
     /// As [`Self::plan_retry`], for a replica that has run.
     pub(super) fn plan_restart(&mut self, key: ReplicaKey, reason: &StopReason) {
-        // A replica that starts well and fails at its first write must back off too.
+        // Reset the backoff only after a long run. A replica that starts well and fails at its
+        // first write must back off too.
         if let Some(slot) = self.slots.get_mut(key)
             && self.now.since(slot.started_at) > RETRY_PAUSE_MAX
         {
@@ -141,7 +142,8 @@ impl<D: Driver> Groups<D> {
         self.agenda.tasks.insert((at, Task::Start(key)));
     }
 
-    /// Does a slice of the tasks that are due.
+    /// Runs the scheduled restarts and destruction attempts that are due, at most `Settings::slice`
+    /// of them. Also ends the host's wait for slow starts when its time is up.
     pub(in crate::host::groups) fn wake_agenda(&mut self) {
         if self.opening > 0 && self.agenda.opens_at <= self.now {
             tracing::warn!(
@@ -190,8 +192,8 @@ fn is_transient(error: &StartError) -> bool {
     }
 }
 
-/// Whether a replica may get further after a restart. The error of a state machine does not tell,
-/// so it is tried.
+/// Whether a restart may get a replica past the reason for its stop. A state machine's error does
+/// not say so, and counts as transient unless it reports corruption.
 fn is_transient_stop(reason: &StopReason) -> bool {
     match reason {
         StopReason::StateMachine(error) => !error.is_corruption(),

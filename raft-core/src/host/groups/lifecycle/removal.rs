@@ -16,8 +16,9 @@ use crate::host::link::notice::{Notice, Removal};
 use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
 use crate::membership::{Membership, Peer};
 
-/// The number of groups whose members a host remembers after its own removal. A cluster's directory
-/// knows them all.
+/// The number of groups whose members a host remembers after its own removal, in order to refer
+/// other removed replicas to them. It can be small, because a cluster's directory knows the members
+/// of all groups.
 const LEFT_MAX: usize = 1_024;
 /// The number of hosts outside its own membership (*strangers*) that a replica asks at a time.
 const STRANGERS_MAX: usize = 9;
@@ -78,8 +79,8 @@ impl<D: Driver> Groups<D> {
         left.extend(last.map(|membership| (group, membership)));
     }
 
-    /// Refers `asker` to the hosts that can answer it. This host has left the group too, and only a
-    /// log proves a removal.
+    /// Refers `asker` to the group's last known voters, if this host has left the group too. It
+    /// cannot answer by itself, because only a log proves a removal.
     fn referral(&self, asker: NodeId, group: GroupId) -> Option<Notice> {
         self.tombstones
             .get(&group)
@@ -92,7 +93,8 @@ impl<D: Driver> Groups<D> {
         (!last.contains(asker)).then(|| Notice::AskThese(voters.collect()))
     }
 
-    /// Only a member's referral is followed, because those of strangers could go round in a circle.
+    /// Asks the hosts that `from` has referred this replica to. Only a member's referral is
+    /// followed, because those of strangers could go round in a circle.
     pub(in crate::host::groups) fn on_referral(
         &mut self,
         from: NodeId,
@@ -153,8 +155,9 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: deletes the replica if its leader's snapshot or its own log has its
-    /// removal. It first answers its callers.
+    /// At the end of an event loop iteration: deletes the replica if its leader's snapshot or its
+    /// own log has its removal. In the second case it waits until the removal is applied, so that
+    /// its callers get their answers first.
     pub(in crate::host::groups) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
         if hosted.replica.take_left_out() {
             self.delete_running_on(hosted, &Evidence::LeftOut);

@@ -1,13 +1,13 @@
 //! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it
-//! again. If only the state is corrupt, the host first tries to replace that alone
+//! again. If only the state machine's data is corrupt, the host first tries to replace that alone
 //! (`replica/startup/state_repair.rs`).
 //!
-//! The replica may be deleted only if the group has a quorum without it. It answers messages with
-//! `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader keeps
-//! leading for a while after it has lost its quorum. So the host answers `Corrupt`, and the leader
-//! makes a linearizable read. The stopped replica cannot confirm that read, so its success shows
-//! that the other voters form a quorum. Only then, and once its membership is committed, does the
-//! leader send `Replaceable` (rule 201).
+//! The replica may be deleted only if the group has a quorum without it (rule 201). The host
+//! answers the group's messages with the notice `Unknown`, and the leader sends `Create`. That
+//! invitation proves nothing, because a leader keeps leading for a while after it has lost its
+//! quorum. So the host answers `Corrupt`, and the leader makes a linearizable read. The stopped
+//! replica cannot confirm that read, so its success shows that the other voters form a quorum. Only
+//! then, and once its membership is committed, does the leader send `Replaceable`.
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -25,8 +25,9 @@ use crate::replica::startup::state_repair::{REPAIRS_MAX, StateRepair};
 use crate::report::RoleName;
 
 impl<D: Driver> Groups<D> {
-    /// Restarts a replica that has stopped because its state is corrupt, with the next step of the
-    /// repair. Its new key cancels every other plan for it.
+    /// Restarts a replica that has stopped because its state machine's data is corrupt, with the
+    /// next step of the repair. The restart gives it a new key, which cancels any retry or deletion
+    /// that was planned for the old key.
     pub(super) fn repair_state(&mut self, key: ReplicaKey, repair: Option<StateRepair>) {
         let slot = self
             .slots
@@ -46,7 +47,8 @@ impl<D: Driver> Groups<D> {
         slot.restarts = true;
     }
 
-    /// The first step of a replica's start.
+    /// The first step of a replica's start: opening its state machine, or repairing it if a repair
+    /// is planned.
     pub(super) fn opening_step(&mut self, info: GroupInfo) -> LifecycleStep {
         let corrupt = self.agenda.corrupt.get_mut(&info.id);
         match corrupt.and_then(|corrupt| corrupt.state_repair.take()) {
@@ -72,8 +74,8 @@ impl<D: Driver> Groups<D> {
         self.slots.get(key)?.tombstone.is_none().then_some(key)
     }
 
-    /// Asks `leader`, which has invited this host, whether the group can do without its replica, if
-    /// that is corrupt.
+    /// If this host's replica is corrupt, asks `leader`, which has just invited the host, whether
+    /// the group has a quorum without that replica.
     pub(super) fn ask_for_repair(&mut self, leader: NodeId, group: GroupId) {
         if let Some(key) = self.awaiting_repair(group) {
             let serial = key.serial();
@@ -110,8 +112,8 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// At the end of a turn: answers the corrupt members whose read has succeeded. The others ask
-    /// again.
+    /// At the end of an event loop iteration: sends `Replaceable` to the corrupt members whose read
+    /// has succeeded. Those whose read has failed ask again.
     pub(in crate::host::groups) fn review_quorum_checks(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -124,8 +126,8 @@ impl<D: Driver> Groups<D> {
         if raft.leadership().role != RoleName::Leader {
             return hosted.quorum_checks.clear();
         }
-        // The next leader may undo this membership, and the one before it may need the corrupt
-        // member.
+        // Wait until the membership is committed. The next leader could undo it, and the previous
+        // membership may need the corrupt member for its quorum.
         if !raft.has_final_membership() {
             return;
         }
@@ -153,7 +155,8 @@ impl<D: Driver> Groups<D> {
         founding: Option<FoundingId>,
         epoch: RecoveryEpoch,
     ) {
-        // A replica that has run since its question may have confirmed the read itself.
+        // Check the serial number: a replica that has restarted since its question may have
+        // confirmed the read itself.
         if let Some(key) = self
             .awaiting_repair(group)
             .filter(|key| key.serial() == serial)

@@ -6,6 +6,7 @@
 //! stop     resign -> answer the callers -> the log and the driver release it -> stopped
 //! ```
 //!
+//! The *record* is the group's entry in the host's catalog, and the *machine* is its state machine.
 //! A new replica's record, identity and first entry are durable before it answers anything. The
 //! record comes first, so that the machine's files have an owner after a crash.
 
@@ -38,8 +39,8 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 
 impl<D: Driver> Groups<D> {
-    /// Makes this a lone node with this replica, and returns its members. Its first step is in the
-    /// first turn.
+    /// Makes this host a lone node with this one replica, and returns the group's members. The
+    /// replica begins to work in the first iteration of the event loop.
     pub fn run_alone(&mut self, recovered: Recovered) -> Vec<Peer> {
         let info = GroupInfo::new(recovered.identity.group, "");
         let key = *self.lone.insert(self.slots.insert(info, Bytes::new()).key);
@@ -166,9 +167,11 @@ impl<D: Driver> Groups<D> {
             _ => None,
         };
         self.note_start_step();
-        // After an error too, because dropping the machine may block or panic.
+        // Start the job even if the stores failed to open, because dropping the state machine may
+        // block or panic, and so must not happen here.
         if let Some((spec, machine)) = self.spec(key).zip(machine) {
-            // The commands of an internal group have the same results in every build.
+            // An internal group needs no ledger of builds, because its commands have the same
+            // results in every build.
             let is_of_user = self
                 .slots
                 .get(key)
@@ -309,7 +312,7 @@ impl<D: Driver> Groups<D> {
             let founding = hosted.founding();
             self.driver.admit_snapshots(&mut hosted.workers, founding);
             self.update_peers(hosted);
-            // A rebalance from before the start is over.
+            // A replica takes no part in a rebalance that began before it started.
             hosted.pace.handovers = 0;
             self.delay_first_wait(hosted);
             for peer_state in hosted
@@ -338,7 +341,8 @@ impl<D: Driver> Groups<D> {
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
             self.repair_state(key, StateRepair::after_start(&error));
-            // A machine that is ahead of its log shows that the log has lost entries.
+            // A state machine that is ahead of its log shows that the log has lost entries, which
+            // counts as corruption.
             if error.is_damage() || matches!(error, StartError::MachineAhead { .. }) {
                 self.note_corruption(group, key);
             }
@@ -404,7 +408,8 @@ impl<D: Driver> Groups<D> {
             .set_stage(key, Stage::Closing(Box::new(reason), 2));
     }
 
-    /// Stops every replica at once. This is the only work that visits all of them in one turn.
+    /// Stops every replica at once. This is the only work that visits all of them in one iteration
+    /// of the event loop.
     pub(in crate::host::groups) fn stop_all(&mut self, reason: &StopReason) {
         if self.stop.is_some() {
             return;
@@ -419,7 +424,8 @@ impl<D: Driver> Groups<D> {
                 continue;
             };
             self.enter(key, |groups, hosted| {
-                // The host's own error is not repeated for each replica.
+                // Mark the replica as resigned, so that the host's own error is not reported again
+                // for each replica.
                 hosted.has_resigned |=
                     groups.lone.is_none() && hosted.replica.stop_reason().is_none();
                 hosted.replica.stop_for(reason.clone());
@@ -451,7 +457,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Does what was asked for a replica that has no open parts.
+    /// Begins the deletion or restart that is waiting for a replica, now that its stores and state
+    /// machine are closed.
     fn proceed(&mut self, key: ReplicaKey) {
         let Some(slot) = self.slots.get_mut(key).filter(|_| self.stop.is_none()) else {
             return;
