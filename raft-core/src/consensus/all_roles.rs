@@ -26,7 +26,7 @@ impl NodeState {
 
     /// Whether this node may campaign when its leader orders it to. In addition to the conditions
     /// of [`could_lead`](Self::could_lead), its log must have every entry that its leader counted
-    /// on it to have, and its host must not be shutting down.
+    /// on it to have (`lost_entries`), and its host must not be shutting down.
     pub(super) fn may_take_over(&self) -> bool {
         if self.is_stopping() {
             return false;
@@ -43,12 +43,15 @@ impl NodeState {
         is_voter && self.is_able_to_lead()
     }
 
+    /// The extra time for which a leader waits for replies while its host is overloaded. Zero
+    /// outside a host.
     pub(super) fn overload_allowance(&self) -> Duration {
         self.hosting
             .as_ref()
             .map_or(Duration::ZERO, |hosting| hosting.allowance)
     }
 
+    /// Whether this node's host is shutting down.
     pub(super) fn is_stopping(&self) -> bool {
         self.hosting
             .as_ref()
@@ -67,9 +70,9 @@ impl NodeState {
 
     /// Whether nothing on this node itself prevents it from leading. Its data must not have been
     /// lost, its disk must work (rule 7), its newest snapshot must be readable (rule 67), and its
-    /// state machine must not be restoring a snapshot (rule 104). It also must not be about to
-    /// bootstrap a group that may exist already (`bootstrap`), or have just failed to deliver its
-    /// entries (`lag`).
+    /// state machine must not be restoring a snapshot (rule 104). The node also must not be about
+    /// to bootstrap a group that may exist already (`bootstrap`), or have recently stepped down
+    /// because its entries did not reach the followers (`lag`).
     fn is_able_to_lead(&self) -> bool {
         !self.must_abstain()
             && !self.waits_to_bootstrap_alone()
@@ -86,9 +89,9 @@ impl NodeState {
         since.map_or(Duration::ZERO, |since| self.now.since(since))
     }
 
-    /// The time for which the disk has finished no write and no fsync, although a write waits. The
-    /// time in the queue behind a slow write that has ended does not count, because that disk
-    /// works.
+    /// How long the disk has completed neither a write nor an fsync while a write was waiting. This
+    /// excludes time spent queued behind a slow write that has since completed, because that
+    /// completion shows that the disk works.
     pub(super) fn disk_silence(&self) -> Duration {
         self.disk_waits().min(self.now.since(self.persisted_at.0))
     }
@@ -122,7 +125,7 @@ impl NodeState {
         }
     }
 
-    /// Sends at once. Only for messages that promise nothing about the disk (rule 2).
+    /// Sends a message at once. Only for messages that claim nothing to be durable (rule 2).
     pub(super) fn send(&self, to: NodeId, body: Body, out: &mut Effects) {
         out.push(Effect::Send(self.message(to, body)));
     }
@@ -159,7 +162,7 @@ impl NodeState {
         self.pending.stage_append(entries);
     }
 
-    /// Removes the entry at `from` and all later ones, because the leader has others there.
+    /// Removes the entry at `from` and all later ones, because they conflict with the leader's log.
     ///
     /// # Panics
     /// If that entry is committed (rule 3).
@@ -184,8 +187,8 @@ impl NodeState {
         });
     }
 
-    /// Called at the start. The only voter campaigns at once, because no other node can lead or
-    /// hold a lease.
+    /// Starts the election timer when the node starts. A sole voter campaigns at once, because no
+    /// other node can lead or hold a lease.
     pub(super) fn await_first_leader(&mut self) {
         let is_alone = |membership: &Membership| {
             membership.voters().iter().eq([&self.id]) && !membership.is_joint()

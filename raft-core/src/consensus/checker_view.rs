@@ -32,7 +32,7 @@ pub struct Brief {
     pub committed: LogIndex,
     /// The current term.
     pub term: Term,
-    /// Whether this node leads it.
+    /// Whether this node is the leader of that term.
     pub is_leader: bool,
     /// The role.
     pub role: RoleName,
@@ -57,7 +57,8 @@ impl Raft {
         self.state.log.durable()
     }
 
-    /// The size of the entries that are in the log although every snapshot in use replaces them.
+    /// The size in bytes of the entries that are still in the log although even the oldest usable
+    /// snapshot covers them.
     pub fn bytes_behind_snapshot(&self) -> u64 {
         self.state
             .log
@@ -79,8 +80,7 @@ impl Raft {
         self.state.memberships.current_at()
     }
 
-    /// Whether this node is a voter in the newest membership, or in one that is in force until that
-    /// is committed.
+    /// Whether this node is a voter in the last committed membership, or in any later one.
     pub fn has_any_vote(&self) -> bool {
         let state = &self.state;
         let mut in_force = state.memberships.since(state.committed);
@@ -92,7 +92,8 @@ impl Raft {
         self.state.is_free_to_campaign()
     }
 
-    /// The state of `peer`, as this leader believes.
+    /// This leader's view of `peer`. `None` if this node does not lead, or does not track that
+    /// peer.
     pub fn belief(&self, peer: NodeId) -> Option<Belief> {
         let progress = self.role.as_leader()?.peers.get(&peer)?;
         Some(Belief {
@@ -118,7 +119,8 @@ impl Raft {
         self.state.timers.deadline(Timer::Election)
     }
 
-    /// Whether its stores were rebuilt, and the repair is not over.
+    /// Whether this node's stores were rebuilt after corruption, and it is still fetching the lost
+    /// data.
     pub fn is_repairing(&self) -> bool {
         let repair = self.state.repair.as_deref();
         repair.and_then(Repair::in_progress).is_some()

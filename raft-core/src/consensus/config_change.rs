@@ -28,14 +28,14 @@ impl Raft {
         let state = &mut self.state;
         if former.election_timeout != state.config.election_timeout {
             match &mut self.role {
-                // The followers have answered heartbeats of the former interval. Their next replies
-                // count.
+                // The followers' last replies were paced by the old heartbeat interval. So suspend
+                // the quorum check until they have had time to reply at the new one.
                 Role::Leader(leader) => {
                     leader.grace_until = state.now + state.config.election_timeout;
                 }
-                // Waits as if a leader had been heard now. So no node campaigns at once because the
-                // timeout is shorter, nor before the first heartbeat of a leader whose interval is
-                // longer.
+                // Restart the timer as if a leader had just been heard. Then a shorter timeout does
+                // not trigger an immediate election, and a longer heartbeat interval does not
+                // trigger one before the leader's next heartbeat.
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                     state.restart_election_timer();
                 }
@@ -56,8 +56,8 @@ impl Raft {
 }
 
 impl NodeState {
-    /// Moves the snapshot timer from the `former` interval to the current one. It still counts from
-    /// the same entry.
+    /// Moves the snapshot timer from the `former` interval to the current one. The time that has
+    /// already elapsed still counts.
     fn move_snapshot_timer(&mut self, former: Option<Duration>) {
         if former == self.config.snapshot_interval {
             return;

@@ -162,10 +162,11 @@ pub enum Effect {
         /// The membership.
         membership: Arc<Membership>,
     },
-    /// The requested membership change has begun with the entry of this id, and this leader or a
-    /// later one will complete it; or it was rejected.
+    /// The answer to a requested membership change: the entry with which the change has begun, or
+    /// the reason why it was rejected. This leader or a later one will complete a change that has
+    /// begun.
     ChangeAnswered(Result<LogId, ChangeRefusal>),
-    /// On a leader: the membership of this entry is committed and has no further goal.
+    /// On a leader: the membership of this entry is committed, and no step of the change remains.
     MembershipSettled {
         /// The entry.
         at: LogId,
@@ -188,15 +189,15 @@ pub enum Effect {
         /// The entry.
         at: LogId,
     },
-    /// The stores of this node were corrupt and have been rebuilt, or were empty although the group
-    /// knows the node. It has heard a leader and gets the lost data from it. Meanwhile it abstains
-    /// from elections. Reported once.
+    /// This node's stores were corrupt and have been rebuilt, or were empty although the group
+    /// knows the node. The node has heard a leader and is fetching the lost data from it. Meanwhile
+    /// the node abstains from elections. Reported once.
     Rebuilding {
         /// The corruption that was found.
         reason: String,
     },
-    /// The node has all of the lost data, and the group counts its current incarnation like the
-    /// former one.
+    /// The node has all of the lost data again, and its current incarnation has taken the place of
+    /// the former one.
     Rebuilt,
     /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has
     /// ignored an fsync. The leader sends the entries again. Reported once.
@@ -299,7 +300,8 @@ pub enum Refusal {
     },
     /// The leadership is being transferred to this node. Try again there, or here a little later.
     Transferring(NodeId),
-    /// No quorum has room, and the disk of this voter is nearly full. Try again later.
+    /// Too few voters have free disk space to form a quorum. The named voter's disk is nearly full.
+    /// Try again later.
     DiskFull(NodeId),
     /// The command's version is too new for a member, or that member's version is unknown.
     TooNew {

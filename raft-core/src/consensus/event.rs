@@ -154,8 +154,8 @@ pub struct Conditions {
     pub expected_term: Option<Term>,
     /// If this node does not lead, forward them to its leader.
     pub forward: bool,
-    /// Reject all that follow a rejected one, and forward only one message, so that the log gets a
-    /// prefix of them.
+    /// Keep their order: once one is rejected, reject all later ones, and forward at most one
+    /// message. The log then gets a prefix of the commands.
     pub in_order: bool,
 }
 

@@ -32,10 +32,11 @@ impl Mark {
     }
 }
 
-/// Checks that a step has taken nothing back that other nodes may rely on.
+/// Checks that a step has undone nothing that other nodes may rely on: the term, the vote, the
+/// commit and applied indexes, a purge, or a leader's own entries.
 ///
 /// # Panics
-/// If one is violated, because continuing would lose data.
+/// If an invariant is violated, because continuing would lose data.
 pub(super) fn check_step(before: &Mark, raft: &Raft) {
     let now = Mark::of(raft);
     let id = raft.state.id;
@@ -92,7 +93,7 @@ impl Raft {
     /// the whole state and is not cheap.
     ///
     /// # Panics
-    /// If one is violated, with the values.
+    /// If an invariant is violated. The message has the offending values.
     pub fn check_state(&self) {
         let state = &self.state;
         state.log.check();

@@ -116,8 +116,8 @@ impl Raft {
         let committed = recovery.committed().max(applied);
         let compaction = Compaction::after(&recovery);
         let mut log = recovery.log;
-        // A log can have entries of a later term than the stored one: those of the bootstrap, and
-        // those that a received snapshot covers.
+        // The log can have entries of a later term than the stored term: the initial entries of a
+        // group, and those that a received snapshot covers.
         let hard_state = recovery.hard_state.at_least(log.last().id.term);
         log.set_durable(log.last().id.index);
 
@@ -195,8 +195,8 @@ impl Raft {
         self.state.log.command_version()
     }
 
-    /// Sets the command versions that members have last announced. They count for a member that
-    /// this node has not heard from as its leader.
+    /// Sets the command version that each member last announced. As a leader, this node uses them
+    /// for members that have not replied to it yet.
     pub(crate) fn set_last_versions(&mut self, versions: Arc<BTreeMap<NodeId, u16>>) {
         self.state.last_versions = Some(versions);
     }

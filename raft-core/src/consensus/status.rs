@@ -8,7 +8,7 @@ use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::report::{PeerStatus, RaftStatus};
 use crate::time::{ClusterTime, Timestamp};
 
-/// The last entry of a log.
+/// The last entry of a log, with the facts needed to estimate the group's time from it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogEnd {
     pub(crate) id: LogId,
@@ -121,7 +121,7 @@ impl Raft {
         (self.state.term(), self.state.committed)
     }
 
-    /// The last entry, as far as it tells the group's time.
+    /// The last entry, with the group's time that it carries.
     pub(crate) fn log_end(&self) -> LogEnd {
         let log = &self.state.log;
         let id = log.last().id;

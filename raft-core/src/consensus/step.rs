@@ -290,10 +290,10 @@ impl Raft {
         self.on_current((from, message.incarnation), body, out);
     }
 
-    /// Handles a message from an earlier term. If its sender leads or campaigns, it is told the
-    /// current term, so that a later one begins. Otherwise this node could be cut off permanently:
-    /// it ignores that leader, and the others ignore its requests for votes as long as they hear
-    /// the leader (rule 56).
+    /// Handles a message from an earlier term. A sender that leads or campaigns is told the current
+    /// term, which makes it step down and leads to a new election. Otherwise this node could be cut
+    /// off permanently: it ignores that leader, and the others ignore its vote requests as long as
+    /// they hear the leader (rule 56).
     fn on_outdated(&mut self, from: NodeId, body: &Body, out: &mut Effects) {
         let state = &self.state;
         let answer = match body {
@@ -536,9 +536,9 @@ impl Raft {
         }
     }
 
-    /// A read index is that of an entry of the leader's term. If this node has committed a
-    /// different entry there, its state machine has a different history, and must not serve the
-    /// read.
+    /// Handles the leader's reply to a `ReadIndex` request. The index refers to an entry of the
+    /// leader's term. If this node has committed a different entry there, its history has diverged,
+    /// so it halts instead of serving the read.
     fn on_read_reply(
         &mut self,
         from: NodeId,

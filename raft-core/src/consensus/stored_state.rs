@@ -36,20 +36,21 @@ pub struct Recovery {
     pub(super) jump: Option<Jump>,
     /// The last entries of all stored snapshots.
     pub(crate) stored_snapshots: Vec<LogId>,
-    /// The last end of a restore in the log, or zero.
+    /// The last entry in the log that ends the restore of a backup, or zero.
     pub(super) restored_at: LogIndex,
     /// The index through which everything was committed, according to the entries.
     pub(super) committed: LogIndex,
     pub(super) former: Option<FormerIncarnations>,
     pub(super) epoch: RecoveryEpoch,
     pub(super) findings: Option<Box<Findings>>,
-    /// The last entry in the log that changes the state, or zero.
+    /// The last entry in the log that may change the state machine's data, or zero.
     changed_at: LogIndex,
     pub(crate) integrity: Integrity,
     pub(super) first_state: Option<Box<OwnFirstState>>,
-    /// The last entry with a part of a first state that is not the last part, or the origin.
+    /// The last entry with a non-final part of the group's initial state, or `LogId::ORIGIN`
+    /// (`first_state`).
     unfinished_state: LogId,
-    /// No entry of a log above this size stays in memory.
+    /// If the log is larger than this many bytes, no entries are cached in memory.
     cached_log_bytes_max: u64,
 }
 
@@ -115,8 +116,8 @@ impl Recovery {
         self
     }
 
-    /// Keeps no entry in memory if the log is larger than `log_bytes_max`. Even its last ones could
-    /// hold on to a whole read buffer of the store.
+    /// Caches no entries if the log is larger than `log_bytes_max`. Even the last few entries could
+    /// pin a whole read buffer of the store.
     pub(crate) fn caching_only_up_to(mut self, log_bytes_max: u64) -> Self {
         self.cached_log_bytes_max = log_bytes_max;
         self
@@ -155,8 +156,8 @@ impl Recovery {
             self.restored_at = entry.index();
         }
         match EntryKind::of(&entry) {
-            // Findings concern a committed entry, so they are true even if their own entry is never
-            // committed.
+            // Findings of a verification describe the state at a committed entry. So they are true
+            // even if the entry that carries them is never committed.
             EntryKind::Verification(VerificationEntry::Findings(findings)) => {
                 findings.update(&mut self.findings);
             }
@@ -170,8 +171,7 @@ impl Recovery {
         }
 
         let through = entry.index();
-        // An entry can only tell that earlier ones are committed. A corrupt claim must not count
-        // for later ones.
+        // An entry's commit index can only cover earlier entries. Cap it, in case it is corrupt.
         let committed = entry.committed().min(through.previous());
         self.committed = self.committed.max(committed);
         self.log.append([entry].into());
@@ -183,9 +183,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// Adds the next entries of the stored log by their outline. The entry before them was
-    /// replayed, and the entry after them must be: its checksum chain proves that the outline
-    /// belongs to this log.
+    /// Adds the next entries of the stored log by checksum and size only, without reading them. The
+    /// entry before them must have been replayed, and the entry after them must be replayed next:
+    /// its checksum chain proves that these checksums belong to this log.
     pub(crate) fn skip(&mut self, entries: &[OutlinedEntry]) {
         self.log.append_outlined(entries);
         if !entries.is_empty() {
@@ -193,8 +193,8 @@ impl Recovery {
         }
     }
 
-    /// The last entry that changes the state, if no complete comparison of the members follows it
-    /// in the log.
+    /// The last entry that may change the state machine's data, unless the log has the findings of
+    /// a verification that compared all members at that entry or later.
     pub(crate) fn uncompared_change(&self) -> Option<LogIndex> {
         let complete = self
             .findings
@@ -204,8 +204,8 @@ impl Recovery {
         (self.changed_at > compared_at).then_some(self.changed_at)
     }
 
-    /// After the last entry: sets the snapshot that this node appends as a leader, if the log lacks
-    /// the group's first state.
+    /// Sets the initial state that this node appends as a leader if the log lacks one
+    /// (`first_state`). Call it after the last entry was replayed.
     pub(crate) fn offer_first_state(&mut self, snapshot: Bytes) {
         self.first_state = Some(Box::new(OwnFirstState {
             snapshot,

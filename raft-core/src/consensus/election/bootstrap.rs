@@ -73,7 +73,8 @@ impl NodeState {
         self.founding().is_none() && entries.iter().find_map(may_fail) == Some(true)
     }
 
-    /// Records that `from` has data of a bootstrapped group, if this node has none.
+    /// Records that `from` belongs to a bootstrapped group, if this node does not. `theirs` is the
+    /// bootstrap ID in the message of `from`.
     pub(crate) fn note_existing_group(&mut self, from: NodeId, theirs: Option<FoundingId>) {
         if theirs.is_some() && self.founding().is_none() {
             self.group_heard = Some((from, self.now));
@@ -113,8 +114,8 @@ impl NodeState {
         last.term <= INITIAL_TERM && self.existing_group_member().is_some()
     }
 
-    /// Whether this node has only an initial state, and the leader's entry `theirs` is a different
-    /// one.
+    /// Whether this node's log has only its initial membership or backup, and the leader's entry
+    /// `theirs` shows that the leader's log began with a different one.
     pub(crate) fn began_differently(&self, theirs: LogId) -> bool {
         let ours = self.log.last().id;
         let are_initial = theirs.term == INITIAL_TERM && ours.term == INITIAL_TERM;
@@ -137,9 +138,9 @@ impl NodeState {
         foreign.is_some()
     }
 
-    /// Removes this node's initial membership if the leader's log begins with a different one. This
-    /// node was then misconfigured, and the group's membership counts. Does nothing if this node
-    /// has data of a bootstrapped group.
+    /// Removes this node's initial membership if the leader's log begins with a different one. That
+    /// means that this node was misconfigured, and the leader's membership wins. Does nothing if
+    /// this node has data of a bootstrapped group.
     pub(crate) fn discard_conflicting_bootstrap_entry(
         &mut self,
         previous: LogId,
@@ -169,10 +170,12 @@ impl NodeState {
     }
 
     /// Whether this node must ask `voter` for its current term (*greet* it) before it can be
-    /// elected. That is so if it started on empty stores, and votes count by node ID. Otherwise it
-    /// could take late votes for its former incarnation as its own, and lead that term a second
-    /// time. A vote does not say which request it answers. So the greeting is a `ReadIndex`
-    /// request: every node answers that with its term, and with the request's random number.
+    /// elected. This applies if the node started on empty stores while votes count by node ID. A
+    /// vote does not say which request it answers, so the node could otherwise mistake late votes
+    /// for its former incarnation as its own, and lead that term a second time.
+    ///
+    /// The greeting is a `ReadIndex` request, because every node answers one with its term and with
+    /// the request's random ID.
     pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
         let is_new = self.repair.is_some() && self.is_founding();
         is_new && voter != self.id && !self.greeted_by.contains(&voter)
@@ -193,8 +196,9 @@ impl Raft {
         self.state.existing_group_member().is_some()
     }
 
-    /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply,
-    /// which its sender drops too. So a leader learns why a new member never catches up (rule 381).
+    /// Called when a message from a separately bootstrapped group was dropped. A heartbeat still
+    /// gets a reply, which the leader drops in turn. That tells the leader why a new member never
+    /// catches up, so that it aborts the membership change (rule 381).
     #[cold]
     pub(crate) fn on_other_bootstrap(&mut self, message: &Message, out: &mut Effects) {
         let state = &mut self.state;
@@ -260,10 +264,10 @@ impl Leader {
         let membership = state.membership();
         let known = membership.recording(incarnation_of);
         let known = known.unwrap_or_else(|| Membership::clone(membership));
-        // A recovered group keeps its bootstrap ID.
+        // A recovered group keeps its bootstrap ID. Only a new group draws one.
         let draw = || FoundingId::new(state.timers.random_number().max(1));
         let founding = known.founding().unwrap_or_else(draw);
-        // A membership that was encoded once can be encoded again.
+        // The fallback is not expected: this membership has been encoded for the log before.
         Payload::membership(known.founded(founding)).unwrap_or(Payload::Blank)
     }
 }

@@ -1,5 +1,7 @@
-//! Keeps the leadership away from a member that cannot serve clients: its state has diverged, has
-//! failed a check or is missing, or its program is too old.
+//! Keeps the leadership away from a member that cannot serve clients: its state machine's data
+//! (its *state*) has diverged, has failed an integrity check or is missing, or its program is too
+//! old. A *verification* compares digests of the members' states, and its *findings* name the
+//! suspects.
 //!
 //! Its log is intact, so it still votes and stores entries. It may also be the only running member
 //! with the newest entries. It then has to win the election, and transfers the leadership as soon
@@ -12,8 +14,8 @@ use crate::entry::{Findings, Suspect};
 use crate::id::{LogIndex, NodeId};
 
 impl NodeState {
-    /// What the last verification has found against a member. It holds for any incarnation, because
-    /// a state on disk can outlive the node's log.
+    /// The finding of the last verification against a member, if any. It applies to every
+    /// incarnation of the member, because a state machine's database can outlive the node's log.
     #[inline]
     pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
         let mut suspects = self.findings.as_ref()?.suspects.iter();
@@ -21,6 +23,7 @@ impl NodeState {
         self.is_current(suspect).then_some(*suspect)
     }
 
+    /// Whether a finding still applies: it is about this node or a current member.
     #[cold]
     fn is_current(&self, suspect: &Suspect) -> bool {
         suspect.node == self.id || self.membership().contains(suspect.node)
@@ -37,7 +40,7 @@ impl NodeState {
         self.apply.is_halted() || self.has_diverged(self.id)
     }
 
-    /// Whether this node, if it leads, should leave that to any voter that is able to.
+    /// Whether this node, if it leads, should transfer its leadership to any voter that is ready.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.disk_is_full || self.has_diverged(self.id) || self.apply.integrity != Integrity::Intact
     }
@@ -58,7 +61,8 @@ impl Raft {
         self.state.apply.integrity
     }
 
-    /// Records that the state has failed a check but is still in use, or that this doubt has ended.
+    /// Sets or clears the mark that the state has failed an integrity check but is still in use.
+    /// Does nothing if the state machine has halted.
     pub(crate) fn set_in_doubt(&mut self, is_in_doubt: bool) {
         if self.state.apply.is_halted() {
             return;
@@ -71,27 +75,28 @@ impl Raft {
         });
     }
 
-    /// The state machine has halted at an entry that is too new for it. It will not finish a
-    /// restore in progress.
+    /// Records that the state machine has halted at an entry that is too new for it. A snapshot
+    /// that it is restoring will never finish loading.
     pub(crate) fn set_outdated(&mut self) {
         self.state.apply.restoring = None;
         self.set_integrity(Integrity::Outdated);
     }
 
-    /// The machine has applied commands that a recovery may have discarded, so only a snapshot can
-    /// make it usable (rule 231).
+    /// Records that the state machine has applied commands that a recovery from quorum loss may
+    /// have discarded. Only a snapshot can make it usable again (rule 231).
     pub(crate) fn set_outlived(&mut self) {
         self.set_integrity(Integrity::Missing);
     }
 
-    /// Accepts the machine's existing database as the group's initial state. The machine gets
-    /// entries when it next reports progress.
+    /// Accepts the state machine's existing database as the group's initial state. Entries are
+    /// passed to the state machine again when it next reports its applied index.
     pub(crate) fn adopt_database(&mut self) {
         self.set_integrity(Integrity::Intact);
     }
 
-    /// Records the progress of replacing a diverged state. If that is abandoned, the machine gets
-    /// entries again when it next reports progress.
+    /// Records the stage of a *healing*, which replaces a diverged state with a snapshot. If the
+    /// healing is abandoned, entries are passed to the state machine again when it next reports its
+    /// applied index.
     pub(crate) fn set_healing(&mut self, integrity: Integrity) {
         self.set_integrity(integrity);
     }
@@ -126,7 +131,7 @@ impl Raft {
         progress.is_some_and(|progress| matches!(progress.state, Replication::Snapshot { .. }))
     }
 
-    /// The findings of the last verification, as far as they still hold.
+    /// The findings of the last verification, without those against former members.
     pub(crate) fn findings(&self) -> Option<Findings> {
         let mut findings = self.state.findings.as_deref()?.clone();
         findings
@@ -140,13 +145,13 @@ impl Raft {
         self.state.findings.as_deref()
     }
 
-    /// These findings were applied. They take effect with the next step.
+    /// Records findings that were applied from the log. They take effect with the next step.
     pub(crate) fn note_findings(&mut self, findings: Findings) {
         findings.update(&mut self.state.findings);
     }
 
-    /// A snapshot replaces the log, in which later findings may have been. The leader repeats those
-    /// that still hold.
+    /// Forgets the findings when a snapshot replaces the log, because the skipped entries may have
+    /// contained newer ones. The leader repeats the findings that still hold.
     pub(crate) fn forget_findings(&mut self) {
         self.state.findings = None;
     }

@@ -1,6 +1,6 @@
-//! Replicates the initial state of a machine in memory. Each member computes that state itself, and
-//! the results may differ. So the leader appends a snapshot of its own, in parts, right after the
-//! bootstrap entry (rule 444).
+//! Replicates the initial state (*first state*) of an in-memory state machine. Each member computes
+//! that state itself, and the results may differ. So the leader appends a snapshot of its own
+//! state, split into parts, right after the bootstrap entry (rule 444).
 //!
 //! ```text
 //! | 1: initial membership | 2: bootstrap | 3 and on: parts of the first state | commands ...
@@ -23,8 +23,8 @@ use crate::entry::kind::EntryKind;
 use crate::id::{ChainLink, LogIndex};
 
 impl NodeState {
-    /// Notes an unfinished initial state among these appended entries, because this node may have
-    /// to replace it as a leader.
+    /// Remembers the latest of these appended entries that is a non-final part of a first state. If
+    /// the log still ends there when this node is elected, it has to append its own first state.
     #[cold]
     pub(crate) fn note_first_state_parts(&mut self, entries: &[Entry]) {
         let is_unfinished = |entry: &&Entry| matches!(EntryKind::of(entry), EntryKind::FirstState(part) if !part.is_last());
@@ -35,19 +35,22 @@ impl NodeState {
         }
     }
 
-    /// Frees this node's own first state if no leader can need it any more.
+    /// Frees this node's own first state once the applied entries show that it will never have to
+    /// be appended.
     #[inline]
     pub(crate) fn release_first_state(&mut self, applied: LogIndex) {
         self.first_state
             .take_if(|own| applied > own.unfinished.index.max(BOOTSTRAP));
     }
 
-    /// This node's own first state, if that has to come next in the log.
+    /// This node's own first state, if a leader has to append it next because the log lacks a
+    /// complete one.
     fn missing_first_state(&self) -> Option<Bytes> {
         let own = self.first_state.as_ref()?;
         let last = self.log.last().id;
         let is_missing = last.index == BOOTSTRAP || last == own.unfinished;
-        // A group that began with a backup has a snapshot before its bootstrap.
+        // A group that began with a backup has a snapshot before its bootstrap entry, and needs no
+        // first state.
         let is_whole = self.log.base() == ChainLink::ORIGIN;
         (is_missing && is_whole).then(|| own.snapshot.clone())
     }

@@ -52,8 +52,8 @@ impl Raft {
         }
     }
 
-    /// This follower is about to forget its leader, which may still answer the commands that it was
-    /// sent.
+    /// Called before this follower forgets its leader. Shortens the wait for the answers to
+    /// commands that were forwarded to that leader, which may still arrive (`forward`).
     pub(super) fn doubt_leader(&mut self) {
         if let Role::Follower(follower) = &self.role
             && let Some(leader) = follower.leader

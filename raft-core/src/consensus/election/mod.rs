@@ -147,9 +147,9 @@ impl Raft {
         }
     }
 
-    /// This node has granted a pre-vote to `rival`, whose log ends with `last`. If both ask at
-    /// once, both would become candidates, and split the votes. So the one with the longer log, the
-    /// higher priority or the lower id goes first.
+    /// Called when this node has granted a pre-vote to `rival`, whose log ends with `last`. If both
+    /// are pre-candidates, both would become candidates and split the vote. So this node yields if
+    /// the rival has the more up-to-date log, or else the higher priority, or else the lower ID.
     fn yield_to(&mut self, rival: NodeId, last: LogId) {
         let state = &self.state;
         let rank = |node| (state.membership().priority(node), Reverse(node));
@@ -165,7 +165,7 @@ impl Raft {
         };
         tally.count(&self.state, from, granted);
         match tally.outcome(&self.state) {
-            // The rival may fail, so this node asks again soon.
+            // This node has yielded to a rival. The rival may fail, so retry the pre-vote soon.
             Some(true) if tally.yields => {
                 let again = self.state.now + self.state.config.heartbeat_interval;
                 self.state.timers.bring_forward(Timer::Election, again);
@@ -196,8 +196,8 @@ impl Raft {
         }
         tally.count(&self.state, from, granted);
         match tally.outcome(&self.state) {
-            // A majority without this node's own vote is not enough, because that vote may not be
-            // durable (rule 9).
+            // A majority without this node's own vote is not enough: that vote may not be durable
+            // yet, and after a restart the node could lead the term again (rule 9).
             Some(true) if tally.granted.contains_key(&own) => self.become_leader(out),
             Some(false) => self.become_follower(self.state.term(), None, out),
             Some(true) | None => {}
@@ -302,10 +302,10 @@ impl VoteTally {
         if may_be_won { None } else { Some(false) }
     }
 
-    /// Whether the leader that ordered this election may still read by lease. The lease does not
-    /// protect that leader here, because voters grant a vote for a transfer in spite of their
-    /// promises (`lease`). So the candidate waits for its answer: a leader that answers in this
-    /// term no longer leads the earlier one.
+    /// Whether the candidate must still wait for the answer of the leader that ordered this
+    /// election, because that leader may be serving reads by lease. In a transfer, voters grant
+    /// their votes despite their lease promises (`lease`), so nothing else prevents stale reads. An
+    /// answer in this term shows that the old leader has stepped down.
     fn awaits_leader(&self, state: &NodeState) -> bool {
         let has_answered = |leader: &NodeId| {
             self.granted.contains_key(leader)

@@ -18,28 +18,29 @@ use crate::id::{LogIndex, NodeId};
 use crate::membership::Priority;
 use crate::report::LeadershipReason;
 
-/// The largest number of election timeouts for which a node lets voters of higher priority go
-/// first. With more, an election would take too long.
+/// The largest number of election timeouts that a node skips to let voters of higher priority
+/// campaign first. With more, an election would take too long.
 const TURNS_MAX: usize = 3;
-/// The number of election timeouts for which a drained host lets the others go first.
+/// The number of additional election timeouts that a node on a drained host skips, within
+/// `TURNS_MAX`.
 const DRAINED_TURNS: usize = 2;
-/// The number of election timeouts for which a node that cannot serve clients lets the others go
-/// first.
+/// The number of election timeouts that a node skips if it cannot serve clients.
 const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before
 /// the leadership is transferred to it. This is also the shortest time between two attempts, so
 /// that the leadership does not change back and forth.
 const READY_TIMEOUTS: u32 = 10;
-/// A leader transfers its leadership when its state machine has lacked an entry for this many
-/// election timeouts. Slow commands and the restore of a backup should not change the leader, so it
-/// is long.
+/// A leader transfers its leadership when its state machine has left an entry unapplied for this
+/// many election timeouts. The limit is high, so that slow commands and the restore of a backup do
+/// not change the leader.
 const STALL_TIMEOUTS: u32 = 30;
-/// The pause after a failure of a node doubles at most this often. It begins with twice
-/// [`READY_TIMEOUTS`].
+/// The backoff before a failed node is chosen as a successor again doubles at most this often. It
+/// begins at twice [`READY_TIMEOUTS`].
 const DOUBLINGS_MAX: u32 = 6;
 
 impl NodeState {
-    /// A leader was heard, or this node leads.
+    /// Records that `leader` was heard, or that this node leads. Resets the count of skipped
+    /// election timeouts.
     pub(crate) fn note_leader(&mut self, leader: NodeId) {
         self.backoff = PriorityBackoff {
             turns: 0,
@@ -84,9 +85,10 @@ impl NodeState {
         failures.until = self.now + pause(failures.count);
     }
 
-    /// This node becomes the leader in place of another one. Records a failure of the other one if
-    /// it fell silent. Returns it if it has transferred its leadership: whether that was a failure
-    /// shows when it replies to a heartbeat ([`Leader::note_may_lead`]).
+    /// Called when this node becomes the leader. If the previous leader fell silent, records that
+    /// as its failure. If the previous leader transferred its leadership, returns that node: its
+    /// first heartbeat reply shows whether it did so because of a failure
+    /// ([`Leader::note_may_lead`]).
     pub(crate) fn note_predecessor(&mut self) -> Option<NodeId> {
         let reason = self.lost_leader.reason;
         let lost = self.backoff.lost.filter(|lost| *lost != self.id)?;
@@ -102,7 +104,7 @@ impl NodeState {
         failures.is_some_and(|failures| self.now < failures.until)
     }
 
-    /// Stops letting others go first until a leader is heard, because a different node is
+    /// Stops skipping election timeouts until a leader is heard, because a different node is
     /// campaigning and cannot win.
     pub(crate) fn stop_deferring(&mut self) {
         self.backoff.turns = u32::MAX;
@@ -166,8 +168,8 @@ impl Leader {
     /// full, or its state machine has diverged, has a backlog or has stopped responding. Called
     /// with every heartbeat.
     pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
-        // Compares with the entries that the state machine was given. Others only wait for the
-        // disk, which has its own limit (`has_stalled_disk`).
+        // Measure the lag only against entries that the state machine has received. Later entries
+        // may just be waiting for the disk, which has its own timeout (`has_stalled_disk`).
         state.apply.check_lag(state.now, state.apply.handed);
         let timeouts = if state.has_backlog() {
             1

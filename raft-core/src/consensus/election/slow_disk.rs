@@ -1,17 +1,18 @@
 //! Moves the leadership away from a slow disk.
 //!
-//! Every answer waits for the leader's own disk (rule 46), but not for that of a slow follower. So
-//! a leader whose writes are steadily committed long before it has stored them hands over to one of
-//! the followers that were faster.
+//! A leader applies only entries that are on its own disk, so every response waits for that disk
+//! (rule 46), but not for a slow follower's. So a leader whose writes are steadily committed long
+//! before it has stored them (a slow *streak*) hands over to one of the faster followers.
 //!
 //! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing.
 //! The disk must be slow for twice as long before each further transfer, in case the work of
 //! leading is what makes a node slow. And a priority does not bring the leadership back while the
 //! disk stays slow.
 //!
-//! A leader whose disk stalls steps down without a successor. But if every quorum is that slow, no
-//! term would commit anything. A long election shows this case, because a faster quorum would have
-//! won meanwhile. So the winner of a long election allows its disk more time.
+//! A leader whose disk stalls steps down without a successor. But if every quorum is that slow,
+//! each leader would step down before it commits anything. A long election reveals this case,
+//! because a faster quorum would have won meanwhile. So the winner of a long election gets a longer
+//! stall timeout, its *allowance*.
 
 use std::time::Duration;
 
@@ -25,8 +26,8 @@ use crate::id::NodeId;
 /// A leader first hands over when its disk has been slow for this many election timeouts.
 const STREAK_TIMEOUTS: u32 = 10;
 const DOUBLINGS_MAX: u32 = 8;
-/// The required streak returns to its first length if a node has not handed over for this many
-/// streaks.
+/// The required streak returns to its initial length once a node has not handed over for this many
+/// times the currently required length.
 const FORGOTTEN_AFTER_STREAKS: u32 = 32;
 /// A disk has recovered when its writes are this many times as fast as at the handover.
 const RECOVERY_FACTOR: u32 = 3;
@@ -48,8 +49,8 @@ impl Leader {
         }
     }
 
-    /// The oldest write is about to be reported as durable. A disk that has become fast needs no
-    /// allowance.
+    /// Called just before the oldest write is recorded as durable. Shrinks the allowance according
+    /// to that write's latency, because a disk that has become fast needs none.
     #[inline]
     pub(crate) fn review_stall_allowance(&mut self, state: &NodeState) {
         let allowance = &mut self.stall_allowance.0;
@@ -63,12 +64,14 @@ impl Leader {
         }
     }
 
-    /// Whether this leader must step down because of its disk (rule 7).
+    /// Whether this leader must step down because its disk has stalled for longer than both the
+    /// stall timeout and the allowance (rule 7).
     pub(crate) fn is_stalled(&self, state: &NodeState) -> bool {
         state.has_stalled_disk() && state.disk_silence() >= self.stall_allowance.0
     }
 
-    /// The commit index has advanced.
+    /// Called when the commit index has advanced. Records when the sampled write was committed, and
+    /// which followers had it.
     #[inline]
     pub(crate) fn time_commit(&mut self, state: &NodeState) {
         self.disk_race
@@ -81,8 +84,8 @@ impl Leader {
             });
     }
 
-    /// Transfers the leadership of a lone node whose disk is slow. A host paces the transfers of
-    /// its groups itself.
+    /// Transfers the leadership if this node's disk is slow. Does nothing in a `Host`, which paces
+    /// the transfers of its groups itself.
     pub(crate) fn transfer_to_faster(&mut self, state: &mut NodeState, out: &mut Effects) {
         if state.hosting.is_none()
             && let Some(successor) = self.best_successor(state, self.faster_voters(state))
@@ -119,6 +122,7 @@ impl Leader {
         })
     }
 
+    /// The current streak of slow writes, if it is steady and long enough for a handover.
     fn lasting_streak(&self, state: &NodeState) -> Option<&SlowStreak> {
         let streak = self.disk_race.streak.as_deref()?;
         let lasts = streak.last.since(streak.first) >= state.streak_after(state.slow_handovers());
@@ -127,8 +131,8 @@ impl Leader {
 }
 
 impl NodeState {
-    /// The oldest write is about to be reported as durable. After a handover, its time shows
-    /// whether the disk has recovered.
+    /// Called just before the oldest write is recorded as durable. After a handover, the write's
+    /// latency shows whether the disk has recovered.
     #[inline]
     pub(crate) fn time_write(&mut self) {
         if let Some(handover) = &mut self.slow_history.0
@@ -142,8 +146,8 @@ impl NodeState {
         }
     }
 
-    /// Whether `leader` would hand over to this node for its priority, although its disk was slow a
-    /// short while ago.
+    /// Whether this node must decline a priority-based transfer from `leader`, because this node's
+    /// disk was slow a short while ago.
     pub(crate) fn is_too_slow_to_replace(&self, leader: NodeId) -> bool {
         self.slow_history.0.as_ref().is_some_and(|handover| {
             self.config.slow_disk_handover
@@ -152,7 +156,7 @@ impl NodeState {
         })
     }
 
-    /// The number of handovers in a row that are not forgotten.
+    /// The number of consecutive handovers for a slow disk. Zero if the last one was long ago.
     fn slow_handovers(&self) -> u32 {
         let is_recent = |handover: &&SlowHandover| {
             self.now.since(handover.at)
@@ -176,13 +180,13 @@ impl Raft {
         leader.is_some_and(|leader| leader.lasting_streak(&self.state).is_some())
     }
 
-    /// On such a leader: the voters that are faster, and ready to lead.
+    /// On a leader with a slow disk: the voters that are faster, and ready to lead.
     pub(crate) fn faster_voters(&self) -> impl Iterator<Item = NodeId> {
         let leader = self.role.as_leader().into_iter();
         leader.flat_map(|leader| leader.faster_voters(&self.state))
     }
 
-    /// The duration of a write, once after each handover for a slow disk.
+    /// The write latency that caused the last handover for a slow disk. Returned once per handover.
     pub(crate) fn take_slow_disk_report(&mut self) -> Option<Duration> {
         let handover = self.state.slow_history.0.as_mut()?;
         let is_reported = std::mem::replace(&mut handover.is_reported, true);

@@ -41,9 +41,9 @@ impl Raft {
         self.accept_backed_term(message.from, message.term, backing, out)
     }
 
-    /// As [`Raft::accept_term`], for the term of a message that names an entry of the term
-    /// `backing`. An entry of about the same term shows that a leader was elected there. If
-    /// `backing` is `None`, this node's term is not raised.
+    /// As [`Raft::accept_term`], for a message in `term`. `backing` is the latest term of any entry
+    /// that the message names. If it is close to `term`, it shows that a leader was really elected
+    /// in about that term. If `backing` is `None`, this node's term is not raised.
     pub(crate) fn accept_backed_term(
         &mut self,
         from: NodeId,

@@ -60,8 +60,9 @@ impl Raft {
             self.campaign_instead();
         }
         if granted && !transfer {
-            // A grant would end the election that waits for this node's vote, and a rejection could
-            // make its candidate give up.
+            // This node's vote in the current term is still waiting for the disk, so do not answer.
+            // A grant would end the election that waits for that vote, and a rejection could make
+            // the sender give up.
             if self.state.pending.holds_vote() {
                 return;
             }
@@ -82,10 +83,10 @@ impl Raft {
         out.push(Effect::Send(reply));
     }
 
-    /// Whether this node has heard another leader than `candidate` within an election timeout, or
-    /// is bound to one by a promise. Then it ignores the candidate's request for a vote, and also
-    /// its term, because the candidate is cut off or removed (thesis §4.2.3). If the candidate is
-    /// the leader itself, that has already stepped down.
+    /// Whether this node has heard a leader other than `candidate` within an election timeout, or
+    /// has made a lease promise to one (`lease`). It then ignores the candidate's vote request and
+    /// its term, because the candidate is partitioned or removed (thesis §4.2.3). A request from
+    /// the leader itself is not ignored, because it shows that the leader has stepped down.
     pub(crate) fn hears_a_leader_other_than(&self, candidate: NodeId) -> bool {
         if self.state.is_bound_against(candidate) {
             return true;
@@ -106,8 +107,8 @@ impl Raft {
 
 impl NodeState {
     /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this
-    /// node's log (thesis §3.6.1). It must also contain the entries on which the last leader
-    /// relied.
+    /// node's log (thesis §3.6.1). It must also reach the entries that the last leader counted on
+    /// this node to have, in case this node's disk has lost them (`lost_entries`).
     pub(super) fn is_up_to_date(&self, last: LogId) -> bool {
         self.covers_relied_on(last) && last.covers(self.log.last().id)
     }

@@ -1,5 +1,5 @@
-//! Collects the facts for the health verdict from a core. A host does this after each turn of a
-//! replica, so it must not allocate.
+//! Collects the facts for the health verdict from a core. A host does this each time it has run a
+//! replica, so the collection must not allocate.
 
 use std::time::Duration;
 
@@ -59,8 +59,8 @@ impl Raft {
             if progress.removed_at.is_some() {
                 continue;
             }
-            // An idle leader has no timer by which it would notice later that the silence has
-            // lasted.
+            // A peer that the host reports as down counts as silent at once. An idle leader has no
+            // timer, so it would not notice when `SILENT_MILLIS` has passed.
             let is_silent = state.is_down(*id)
                 || state.now.since(progress.last_contact) >= Duration::from_millis(SILENT_MILLIS);
             let is_identified = progress.incarnation.is_some();
@@ -83,7 +83,8 @@ impl Raft {
         }
     }
 
-    /// Whether a verification has found states that differ, and they are still in service.
+    /// Whether a verification has found members whose state machines differ, and has left them in
+    /// service.
     #[inline]
     pub(crate) fn has_dispute(&self) -> bool {
         self.state.findings.as_ref().is_some_and(|findings| {

@@ -101,7 +101,7 @@ pub struct Evidence {
     /// It has lacked an entry for [`BEHIND_MILLIS`], or lacks one that was committed before its
     /// leader's election.
     pub is_behind: bool,
-    /// It has to catch up, however small its lag is: for instance by a snapshot.
+    /// It must catch up by other means than appends, such as a snapshot, however small its lag is.
     pub must_catch_up: bool,
     /// Its admin API does not answer.
     pub api_is_silent: bool,
@@ -119,8 +119,8 @@ pub struct Evidence {
     pub is_outdated: bool,
     /// Its state machine is not known to have caught up.
     pub has_backlog: bool,
-    /// Its database lacks its migrations. Only the admin API knows this. It is not a fault, and
-    /// leaves the tolerance as it is.
+    /// Its database schema has not been migrated yet. Only the admin API knows this. It is not a
+    /// fault, and does not reduce the number of failures that the group tolerates.
     pub is_unmigrated: bool,
 }
 
@@ -181,8 +181,9 @@ impl Evidence {
     }
 }
 
-/// How many more voters work than a quorum needs. During a joint membership, each set needs its
-/// own. `None` if the voters that work do not form a quorum.
+/// The number of working voters beyond those that a quorum needs. In a joint membership, each voter
+/// set needs its own quorum, and the smaller number counts. `None` if the working voters do not
+/// form a quorum.
 pub fn spare_voters<Id: Copy>(
     voter_sets: impl Iterator<Item = impl Iterator<Item = Id>>,
     works: impl Fn(Id) -> bool,
@@ -204,7 +205,8 @@ pub fn commits<Id: Copy>(
     voter_sets: impl Iterator<Item = impl Iterator<Item = Id>> + Clone,
     evidence: impl Fn(Id) -> Evidence,
 ) -> bool {
-    // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
+    // The leader accepts a command if a quorum has free disk space. After that, voters with a
+    // nearly full disk store it too, so the two quorums may differ.
     let has_room = |voter: Evidence| voter.counts() && !voter.disk_is_full;
     let stores = |voter: Evidence| voter.counts() && !voter.disk_is_stalled && !voter.is_behind;
     spare_voters(voter_sets.clone(), |id| has_room(evidence(id))).is_some()
@@ -213,8 +215,8 @@ pub fn commits<Id: Copy>(
 
 /// Whether the leader answers clients, or can hand over to one of the `voters` that does.
 pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
-    // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes
-    // no leadership.
+    // A leader that cannot serve may have no snapshot to send, so a voter that needs one does not
+    // count. Nor does a voter whose state has failed a check, because it declines transfers.
     let takes_over = |voter: Evidence| {
         voter.counts() && !voter.withholds_state() && !voter.is_corrupt && !voter.must_catch_up
     };

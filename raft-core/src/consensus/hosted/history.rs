@@ -45,7 +45,7 @@ impl Raft {
     }
 
     /// Whether this node is a voter, and its next election is the first one after a bootstrap or a
-    /// recovery.
+    /// recovery. That election needs the vote of every voter (`bootstrap`).
     pub(crate) fn needs_every_vote(&self) -> bool {
         self.state.is_founding() && self.state.has_vote_in(self.state.membership())
     }

@@ -5,9 +5,9 @@
 //! each member. It also decides when an election timeout takes effect, so that not all groups
 //! campaign at once.
 //!
-//! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers,
-//! withhold messages, and make a follower reject votes for longer. Commits, read rounds and leases
-//! count only the group's own messages.
+//! Safety depends on none of this (rule 195). These inputs produce no `Effect`: they only move
+//! timers, withhold messages, and make a follower reject votes for longer. Commits, read
+//! confirmations and leases count only the group's own messages.
 
 pub(crate) mod history;
 mod relay;
@@ -29,7 +29,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Contact {
-    /// By the group's own heartbeats, as a lone node does.
+    /// The group exchanges its own heartbeats, as it does outside a host.
     Plain,
     /// The core *delegates* this to the host, which exchanges heartbeats with the member's host.
     /// The member counts as heard until the host says otherwise. This holds only between a leader
@@ -42,7 +42,7 @@ pub enum Contact {
 /// The host's side of a core. Only for the host and the simulator.
 #[doc(hidden)]
 impl Raft {
-    /// Sets the contact with a member. The first call makes this the core of a host.
+    /// Sets how this core knows that `peer` is alive. The first call marks the core as hosted.
     pub fn set_contact(&mut self, now: Timestamp, peer: NodeId, contact: Contact) {
         self.note_time(now);
 
@@ -56,8 +56,8 @@ impl Raft {
             Role::Leader(leader) => {
                 leader.delegated.retain(|node| *node != peer);
                 if let Some(progress) = leader.peers.get_mut(&peer) {
-                    // The member may have started again, or lost its disk. Only a real round shows
-                    // that.
+                    // The member may have restarted, or lost its disk. Only its reply to an
+                    // ordinary heartbeat shows that, so force one.
                     progress.informed = None;
                     match contact {
                         Contact::Plain => state.timers.bring_forward(Timer::Heartbeat, state.now),
@@ -106,13 +106,13 @@ impl Raft {
         self.state.overload_allowance()
     }
 
-    /// Whether the election timeout is [held](Self::set_election_deadline).
+    /// Whether the host has [suspended](Self::set_election_deadline) the election timeout.
     pub fn is_election_held(&self) -> bool {
         self.waits_for_leader() && self.election_deadline().is_none()
     }
 
-    /// The last committed entry, if this node knows that `node` is not a member there, or in any
-    /// later entry.
+    /// The last committed entry, if this node knows that `node` is not a member as of that entry or
+    /// any later one.
     pub fn absent_as_of(&self, node: NodeId) -> Option<LogId> {
         self.state.removal_of(node)?;
         self.state.log.id_at(self.state.committed)
@@ -146,7 +146,8 @@ impl Raft {
         }
     }
 
-    /// Lets a delegated follower wait for its leader's own heartbeats again.
+    /// Ends a follower's delegation, so that it expects the group's own heartbeats again and
+    /// restarts its election timer.
     pub(super) fn end_delegation(&mut self) {
         if let Role::Follower(follower) = &mut self.role
             && std::mem::take(&mut follower.is_delegated)
@@ -155,8 +156,9 @@ impl Raft {
         }
     }
 
-    /// After a step or an input of the host: runs exactly the timers that are needed, and frees the
-    /// entries that are not.
+    /// Called after each step and each input from the host. Stops the timers that an idle group
+    /// does not need, restarts those that are needed again, and evicts unneeded entries from
+    /// memory.
     #[inline]
     pub(super) fn settle_hosted(&mut self) {
         if self.state.hosting.is_some() {
@@ -189,8 +191,8 @@ impl Raft {
             Role::Follower(follower) if follower.is_delegated => state.timers.stop(Timer::Election),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
         }
-        // A received entry keeps a whole buffer of the transport in memory, which it shares with
-        // other groups.
+        // Evict early: a received entry pins a whole transport buffer, which it shares with the
+        // entries of other groups.
         state.log.evict_through(unneeded);
     }
 
@@ -206,8 +208,8 @@ impl Raft {
         self.state.hosting.get_or_insert_default()
     }
 
-    /// Tells the core whether the host's disk is stalled, and whether it is drained. The first call
-    /// makes this the core of a host.
+    /// Tells the core whether the host's disk is stalled, and whether the host is being drained.
+    /// The first call marks the core as hosted.
     pub(crate) fn set_host_state(&mut self, is_disk_stalled: bool, is_draining: bool) {
         let hosting = self.hosting();
         (hosting.is_disk_stalled, hosting.is_draining) = (is_disk_stalled, is_draining);
@@ -221,8 +223,8 @@ impl Raft {
         self.state.persisted_at.0 = self.state.persisted_at.0.max(at);
     }
 
-    /// Lets a leader wait this much longer before it steps down without replies, and half of it
-    /// before it repeats a heartbeat.
+    /// Sets the extra time for which a leader waits for replies before it steps down. Half of it is
+    /// added to the heartbeat interval.
     pub(crate) fn allow_for_overload(&mut self, allowance: Duration) {
         self.hosting().allowance = allowance;
     }
@@ -232,20 +234,21 @@ impl Raft {
         self.hosting().is_stopping = true;
     }
 
-    /// Refers to the host's settings, which are equal to this core's, in place of a copy.
+    /// Replaces this core's copy of the settings with the host's equal ones, to save memory.
     pub(crate) fn share_config(&mut self, config: &Arc<Config>) {
         debug_assert_eq!(self.state.config, *config);
         self.state.config = Arc::clone(config);
     }
 
-    /// This core replaces `former`, which has stored nothing.
+    /// Takes over the host's inputs, the snapshot state and the initial state from `former`, a core
+    /// that has stored nothing and that this one replaces.
     pub(crate) fn keep_hosting(&mut self, former: Self) {
         self.state.hosting = former.state.hosting;
         self.state.compaction = former.state.compaction;
         self.state.first_state = former.state.first_state;
     }
 
-    /// Limits the proposals that are not applied to this many bytes, beside the group's own limit.
+    /// Limits the unapplied proposals to this many bytes. The group's own limit still applies.
     pub(crate) fn set_unapplied_share(&mut self, bytes_max: usize) {
         self.hosting().unapplied_bytes_max = Some(bytes_max);
     }
@@ -287,8 +290,8 @@ impl Raft {
         self.state.log.bytes()
     }
 
-    /// Takes a snapshot with the next timeout, and purges all entries that no running follower
-    /// lacks.
+    /// Makes the snapshot timer fire at once, to take a snapshot and purge all entries that no
+    /// running follower lacks.
     pub(crate) fn compact(&mut self) {
         self.hosting().purge_wanted = self.state.apply.applied;
         (self.state.timers).bring_forward(Timer::Snapshot, self.state.now);
@@ -324,7 +327,7 @@ impl Raft {
         self.state.removed.is_some()
     }
 
-    /// Whether a transfer of leadership is open, in any stage.
+    /// Whether a leadership transfer is in progress, at any stage.
     pub(crate) fn hands_over(&self) -> bool {
         self.state.transfer.is_some()
     }

@@ -1,9 +1,11 @@
-//! Spares an idle group a round of heartbeats after each commit: the leader tells a delegated
-//! follower the new commit index by a heartbeat that needs no reply.
+//! Spares an idle group a round of heartbeats after each commit. The leader sends the new commit
+//! index in a heartbeat that needs no reply. This applies only to a *delegated* follower: one whose
+//! liveness the hosts track in place of the group (`hosted`).
 //!
 //! The link between the hosts carries such a *relayed* heartbeat, and either delivers it or ends
-//! the delegation. The follower checks it like any other. If it has anything new to report, it ends
-//! the delegation instead. In both cases the leader sends an ordinary round.
+//! the delegation. The follower checks it like any other heartbeat. If the follower has anything
+//! new to report, it ends the delegation instead of replying. Whenever the delegation ends, the
+//! leader sends an ordinary round.
 //!
 //! A relayed heartbeat belongs to no round, so it confirms no read and renews no lease.
 
@@ -31,8 +33,9 @@ impl Raft {
         Some(self.state.message(peer, body))
     }
 
-    /// Whether this node should get a relayed heartbeat. It need not if the delegation has ended,
-    /// or if an ordinary heartbeat with a later commit has overtaken it.
+    /// Whether a relayed heartbeat should be passed to this core. It is unnecessary if the
+    /// delegation has ended, or if an ordinary heartbeat with a later commit index has overtaken
+    /// it.
     pub(crate) fn takes_relayed_heartbeat(&self, from: NodeId, term: Term, commit: LogId) -> bool {
         self.state.term() == term && self.is_delegated(from) && commit >= self.state.relied_on
     }

@@ -5,8 +5,8 @@
 //! loading. Only the removal of a working voter waits for that state machine. So a large state does
 //! not delay the replacement of a dead member.
 //!
-//! A dead voter is removed at once, unless it may have the only copy of the group's state (rule
-//! 410).
+//! A dead voter is removed at once, unless it may have the only copy of the state machine's data
+//! (rule 410).
 
 use std::collections::BTreeSet;
 
@@ -17,17 +17,17 @@ use crate::consensus::state::role::{Leader, Role};
 use crate::id::NodeId;
 
 impl Leader {
-    /// Whether a change to the voters `goal` must wait. It must if it removes or demotes a working
-    /// voter while a new voter cannot serve yet, while no voter of the goal can, or while a
-    /// majority needs voters that are still catching up.
+    /// Whether a change to the voters `goal` must wait. A change that removes or demotes a working
+    /// voter waits while a new voter cannot serve clients yet, while no voter of `goal` can, or
+    /// while a majority needs voters that are still catching up.
     pub(super) fn holds_departure(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
         if self.abandons_state(state, goal) {
             return !self.accepts_loss;
         }
 
         let voters = state.membership().voters();
-        // A voter with a backlog counts, because its replay may end long before the load of its
-        // successor.
+        // A voter with a backlog of unapplied entries counts as working, because it may catch up
+        // long before its successor has loaded a snapshot.
         let works = |node: &NodeId| self.working(state, *node).is_some();
         if !voters.difference(goal).any(works) {
             return false;
@@ -42,9 +42,10 @@ impl Leader {
             || (lacks_majority && goal.iter().any(|node| self.catches_up(state, *node)))
     }
 
-    /// Whether a change to these voters takes a vote away while none of them is known to have a
-    /// state. They would begin again with their own databases. A leader that has a state stays
-    /// until others have one, so only a leader without one has to check this.
+    /// Whether a change to the voters `goal` removes a voter while no voter of `goal` is known to
+    /// have the state machine's data. The remaining voters would then start over from their own
+    /// databases. A leader that has the data stays until others have it, so only a leader without
+    /// the data has to check this.
     pub(super) fn abandons_state(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
         state.apply.awaits_snapshot()
             && !state.membership().voters().is_subset(goal)
@@ -68,8 +69,8 @@ impl Leader {
         progress.is_some_and(|progress| !state.has_heard(progress) || state.is_down(node))
     }
 
-    /// The facts about the state machine of `node`. `None` if the node is dead, or needs help
-    /// before it serves again.
+    /// The facts about the state machine of `node`. `None` if the node is dead, or if its state
+    /// machine has halted or diverged.
     fn working(&self, state: &NodeState, node: NodeId) -> Option<Evidence> {
         let (is_halted, has_backlog) = if node == state.id {
             (state.apply.is_halted(), state.has_backlog())
@@ -89,8 +90,8 @@ impl Leader {
 }
 
 impl Raft {
-    /// Tells a leader which peers wait for an upgrade or lack their state. They report that outside
-    /// the protocol.
+    /// Tells a leader which peers have halted their state machines, because they wait for an
+    /// upgrade or lack their data. Peers report that outside the Raft messages.
     pub(crate) fn set_halted_peers(&mut self, peers: Vec<NodeId>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.halted = peers;

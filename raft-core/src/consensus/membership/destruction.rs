@@ -10,8 +10,8 @@ use crate::consensus::Raft;
 use crate::id::LogId;
 
 impl Raft {
-    /// The entry that destroys the group, if it is committed. A leader first sends it to the
-    /// members that it reaches, for at most an election timeout.
+    /// The entry that destroys the group, if it is committed. A leader reports the entry only after
+    /// all reachable members have stored it, or after an election timeout.
     pub(crate) fn committed_destruction(&self) -> Option<LogId> {
         let state = &self.state;
         if !state.memberships.is_being_destroyed() || state.lacks_recovery() {

@@ -9,8 +9,8 @@ use crate::consensus::effect::Effects;
 use crate::id::{LogIndex, RecoveryEpoch};
 
 impl Raft {
-    /// Whether `epoch` is later than this node's, and this node has no more than an initial
-    /// membership. A node that follows a leader may be about to get data from it.
+    /// Whether this node may adopt `epoch`: the epoch is later than its own, the node has at most
+    /// an initial membership, and it knows no leader, which might be about to send it data.
     pub(crate) fn may_join_epoch(&self, epoch: RecoveryEpoch) -> bool {
         let state = &self.state;
         let is_empty =
@@ -18,7 +18,8 @@ impl Raft {
         epoch > state.epoch && is_empty && self.leader().is_none()
     }
 
-    /// Discards the initial membership, because nobody bootstraps a recovered group again.
+    /// Adopts `epoch`, and discards the initial membership, because a recovered group is never
+    /// bootstrapped again.
     pub(crate) fn on_epoch_joined(&mut self, epoch: RecoveryEpoch, out: &mut Effects) {
         assert!(
             self.may_join_epoch(epoch),

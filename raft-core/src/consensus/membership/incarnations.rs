@@ -31,9 +31,9 @@ impl NodeState {
         self.log.last().id.term < self.epoch.first_term()
     }
 
-    /// Whether a granted vote of this incarnation may be counted. It may be for a node that is not
-    /// a voter, because the majority is taken only of the voters. Such a node can be the leader
-    /// that has ordered this election, whose answer is awaited (`VoteTally::awaits_leader`).
+    /// Whether a vote granted by this incarnation may be recorded. A non-voter's may, because the
+    /// majority is computed over the voters only. That non-voter can be the leader that has ordered
+    /// this election, whose answer is awaited (`VoteTally::awaits_leader`).
     pub(crate) fn may_count_vote(&self, voter: NodeId, incarnation: Incarnation) -> bool {
         match self.membership().incarnation(voter) {
             Some(recorded) => recorded == incarnation,
@@ -57,9 +57,9 @@ impl NodeState {
         (recorded != self.incarnation && !self.lacks_recovery()).then_some(recorded)
     }
 
-    /// Reports once if another incarnation has this node's vote and only an operator can change
-    /// that. `has_all` tells whether the whole committed log is on this node. Before, a later
-    /// membership may still give it the vote.
+    /// Reports once if a different incarnation has this node's vote and only an operator can change
+    /// that. `has_all` tells whether this node has the whole committed log. Until it does, a later
+    /// membership may still give it the vote, so nothing is reported.
     pub(crate) fn note_other_incarnation(&mut self, has_all: bool, out: &mut Effects) {
         let other = self.other_incarnation_with_vote().filter(|_| has_all);
         // If that incarnation is known to have ended, the leader gives its vote to the current one
@@ -142,14 +142,14 @@ impl Leader {
             progress.incarnation.filter(|_| ready.contains(&node))
         });
         if let Some(step) = step {
-            // A step that is rejected is tried again with the next reply or heartbeat.
+            // If the membership is rejected, the next reply or heartbeat retries it.
             let _ = self.append_membership(state, step, out);
         }
     }
 
-    /// If the current membership no longer records an incarnation of `peer`, and `before` did, the
-    /// recorded one must prove again that it is running, by a reply to a later round. The node may
-    /// have been wiped.
+    /// Called after a change from the membership `before`. If the change has dropped the recorded
+    /// incarnation of `peer`, the node may have been wiped. So the peer must prove again that it is
+    /// running, by replying to a later round of heartbeats.
     pub(crate) fn forget_incarnation(
         &mut self,
         state: &NodeState,

@@ -14,8 +14,9 @@ use crate::consensus::state::role::{Follower, Leader};
 use crate::id::{LogId, LogIndex, NodeId};
 
 impl Follower {
-    /// Compares the log with the acknowledged entries, when `leader` has named the entry `commit`
-    /// in a heartbeat. If entries are lost, returns the index through which the log can be trusted.
+    /// Checks, on each heartbeat, that the log still has the entries that this node has
+    /// acknowledged. `commit` is the committed entry that the heartbeat names. If entries are lost,
+    /// returns the index through which the log can be trusted.
     pub(crate) fn note_loss(
         &mut self,
         state: &mut NodeState,
@@ -24,7 +25,8 @@ impl Follower {
         out: &mut Effects,
     ) -> Option<LogIndex> {
         let (acknowledged, term) = (self.acknowledged, state.term());
-        // A leader that has committed in its own term knows all commits, so it corrects a false
+        // A leader that has committed an entry of its own term knows of all commits. So its
+        // `commit` may even lower `relied_on`, which undoes the effect of an earlier false
         // heartbeat.
         if commit.term == term || commit.covers(state.relied_on) {
             state.relied_on = commit;

@@ -35,8 +35,8 @@ use crate::report::ChangeRefusal;
 const REMOVED_PEER_GRACE: u32 = 2;
 /// A leader aborts a change that has made no progress for this many election timeouts.
 const CHANGE_DEADLINE: u32 = 1_000;
-/// After this many rounds of catching up, a further one no longer counts as progress
-/// (thesis §4.2.1).
+/// A new voter catches up in rounds, each through the log's end when the round began (thesis
+/// §4.2.1). After this many rounds, its progress no longer extends `CHANGE_DEADLINE`.
 const CATCH_UP_ROUNDS_MAX: u32 = 10;
 
 impl Leader {
@@ -65,9 +65,9 @@ impl Leader {
             return Err(ChangeRefusal::NotReady);
         }
 
-        // A change that removes dead members replaces one that is waiting, perhaps for a slow
-        // snapshot, or for those very members. A new learner has an election timeout to answer,
-        // even if its link is still down.
+        // A change that removes dead members replaces a pending change, which may be waiting for a
+        // slow snapshot, or for those very members. A new learner counts as dead only after an
+        // election timeout of silence, even if the host still reports it as down.
         let is_silent = |node| {
             self.peers
                 .get(&node)
@@ -82,7 +82,8 @@ impl Leader {
         let step = change.first_step(current, at);
         let step = step.map_err(ChangeRefusal::Invalid)?;
 
-        // A new address must get through, whatever the change in progress waits for.
+        // Check only a change of the final voters. An address update must get through, whatever the
+        // change in progress waits for.
         let goal = final_voters(&step);
         if goal != final_voters(current) && !step.is_being_destroyed() {
             if self.abandons_state(state, goal) && !change.accepts_loss {
@@ -106,8 +107,8 @@ impl Leader {
         self.append_membership(state, step, out)
     }
 
-    /// Whether the membership may be changed now. A membership after an open jump would be skipped
-    /// by it.
+    /// Whether a membership entry may be appended now. That is not so while the log has a pending
+    /// jump to a later index (`snapshot/jump.rs`), because the jump would skip the entry.
     pub(super) fn may_step(&self, state: &NodeState) -> bool {
         self.is_step_committed(state) && state.jump.is_none()
     }
@@ -135,7 +136,7 @@ impl Leader {
 
         let membership = state.membership().clone();
         let Some(goal) = membership.goal() else {
-            // This appends nothing, so an open jump does not delay it.
+            // This appends nothing, so a pending jump does not delay it.
             return self.settle_change(state, &membership, out);
         };
         if !self.may_step(state) {
@@ -155,7 +156,8 @@ impl Leader {
             return;
         }
         if self.holds_departure(state, &goal.voters) {
-            // The load of a snapshot shows no progress, and may take longer than any deadline.
+            // A node that is loading a snapshot reports no progress, and may take longer than any
+            // deadline. So keep extending the deadline.
             if goal.voters.iter().any(|node| self.catches_up(state, *node)) {
                 self.change_waits_since = state.now;
             }
@@ -181,7 +183,8 @@ impl Leader {
 
     /// Aborts the change that waits for `node`, which has the data of a different group.
     pub(super) fn abort_join_of(&mut self, state: &mut NodeState, node: NodeId, out: &mut Effects) {
-        // Otherwise the message is a late one, from before the node was emptied.
+        // If the node has answered as a member of this group, the message is a late one, from
+        // before its data was wiped.
         let is_unheard = self
             .peers
             .get(&node)
@@ -195,12 +198,13 @@ impl Leader {
         }
     }
 
-    /// The guard of every step: the voters of `step` that are running, each in its recorded
-    /// incarnation, must form a quorum. Otherwise the group could commit nothing any more,
+    /// Checks the precondition of every step: the voters of `step` that are running, each in its
+    /// recorded incarnation, must form a quorum. Otherwise the group could commit nothing more,
     /// including its next change.
     fn check_quorum(&self, state: &NodeState, step: &Membership) -> Result<(), ChangeRefusal> {
-        // If the step revokes the vote of a lost disk, other disks may have been lost together with
-        // it. So count only the voters that have answered a round since that disk was last heard.
+        // If the step revokes the vote of an incarnation whose disk was lost, other voters may have
+        // lost their disks at the same time. So count only the voters that have answered a round of
+        // heartbeats since that incarnation was last heard.
         let is_lost = |node: NodeId, progress: &Progress| {
             let recorded = state.membership().incarnation(node);
             recorded.is_some()
@@ -317,8 +321,8 @@ impl Leader {
         others.all(|node| known(node).unwrap_or(0) >= state.log.command_version())
     }
 
-    /// Whether every node of `joining` has the log: it has completed a round within an election
-    /// timeout ([`CatchUp`]).
+    /// Whether every node of `joining` has caught up: it has completed a round of catching up
+    /// within an election timeout ([`CatchUp`]).
     pub(super) fn have_the_log(&mut self, state: &NodeState, joining: &[NodeId]) -> bool {
         let mut all = true;
         // This node itself may be among them, if it leads without a vote and is to get one.

@@ -17,8 +17,9 @@ use crate::message::{Body, Message};
 
 /// A removed node campaigns once in this number of election timeouts.
 const REMOVED_TIMEOUTS: u32 = 100;
-/// The same on a host. With each timeout the host asks for the proof that it may delete the
-/// replica, and a member that has not yet learnt of the commit leaves that question unanswered.
+/// As `REMOVED_TIMEOUTS`, for a replica on a host. It is shorter, because on each timeout the host
+/// asks the members for proof that it may delete the replica, and a member that has not yet learnt
+/// that the removal is committed does not answer.
 const HOSTED_REMOVED_TIMEOUTS: u32 = 10;
 
 impl NodeState {
@@ -50,14 +51,14 @@ impl NodeState {
         }
     }
 
-    /// Checks whether this node's own log has its removal. Otherwise a learner asks the voters.
-    /// Called when no leader was heard for an election timeout.
+    /// Called when no leader was heard for an election timeout. Checks whether this node's own log
+    /// shows its removal. If not, a learner asks the voters, by a pre-vote for term zero.
     pub(crate) fn look_for_removal(&mut self, out: &mut Effects) {
         if let Some(at) = self.removal_of(self.id) {
             return self.note_removal(at, out);
         }
 
-        // A host asks for all of its replicas by itself.
+        // A host makes this inquiry itself, for all of its replicas.
         if self.hosting.is_some() || self.removed.is_some() || !self.is_learner() {
             return;
         }
@@ -85,10 +86,11 @@ impl NodeState {
 }
 
 impl Raft {
-    /// A member has rejected a pre-vote, because this node was removed with the entry `at`. Returns
-    /// whether this node accepts that. If its log has a later membership, the member's knowledge is
-    /// old. If it hears a leader, the rejection is late, and this node must keep rejecting that
-    /// leader's rivals. A node that accepts the removal stops its campaign.
+    /// Called when a member has rejected a pre-vote because this node was removed with the entry
+    /// `at`. Returns whether this node accepts that, and so stops its campaign. It does not if its
+    /// log has a later membership, because the member's knowledge is then outdated. Nor does it if
+    /// it hears a leader: the rejection is then late, and the node must keep rejecting that
+    /// leader's rivals.
     pub(crate) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
         let is_news = at >= self.state.memberships.current_at();
         if !is_news || self.hears_a_leader_other_than(self.state.id) {

@@ -53,8 +53,8 @@ impl NodeState {
     }
 
     /// Whether this node has lost data, and its log has no membership with recorded incarnations.
-    /// Then its vote could count in the bootstrap of a group, or in the first election after a
-    /// recovery, in place of the lost data (`bootstrap`).
+    /// Votes then count by node ID (`bootstrap`). So in a bootstrap, or in the first election after
+    /// a recovery, this node's vote would count as if it still had its data.
     pub(crate) fn must_not_bootstrap(&self) -> bool {
         let is_repairing = self
             .repair
@@ -124,7 +124,8 @@ impl NodeState {
             return;
         }
 
-        // A node that is new to the group has repaired nothing.
+        // Report no repair for a node that is simply new to the group, or whose repair was already
+        // reported as over.
         let is_news =
             !repair.is_suspended && (repair.is_announced || !repair.former.stores_were_empty);
         if is_voter {

@@ -9,8 +9,9 @@ use crate::consensus::state::{NodeState, Replica, quorum};
 use crate::id::NodeId;
 
 impl NodeState {
-    /// Whether this node and `reader` are a quorum of the membership in force. Only the recorded
-    /// incarnation counts, because a different one does not know the votes of that one.
+    /// Whether this node and `reader` form a quorum of the membership in force. Only the reader's
+    /// recorded incarnation counts, because a different incarnation does not know how the recorded
+    /// one has voted.
     pub(super) fn is_quorum_with(&self, (reader, incarnation): Replica) -> bool {
         let membership = self.membership();
         let is_recorded = membership.admits(reader, incarnation);

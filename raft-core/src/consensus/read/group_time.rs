@@ -48,9 +48,9 @@ impl Leader {
         Some(state.log.last().id.index)
     }
 
-    /// Moves the group's time forward to `to`, the time of a backup that is being restored.
-    /// Otherwise the time of the entries, which never goes back, would stand still until this
-    /// leader's count reaches `to`.
+    /// Moves the group's time forward to `to`, the time of a backup that is being restored. Entry
+    /// times never go back, so they would otherwise stand still until this leader's own clock for
+    /// the group reached `to`.
     pub(crate) fn advance_time_to(&mut self, state: &NodeState, to: ClusterTime) {
         let own = self.time_at_election.plus(state.now.since(self.elected_at));
         let behind = to.as_micros().saturating_sub(own.as_micros());

@@ -28,9 +28,9 @@ impl NodeState {
         }
     }
 
-    /// Called at the start. This node may have made a promise before, which is not stored. So it
-    /// grants no vote until such a promise would have ended. Hearing a leader does not release it,
-    /// because that may be an earlier leader than the one that holds the promise.
+    /// Called at startup. Promises are not stored, so this node may have made one before it
+    /// restarted. It therefore grants no vote until such a promise would have expired. Hearing a
+    /// leader does not end the wait, because the promise may have gone to a later leader.
     pub(crate) fn keep_former_promise(&mut self) {
         if self.config.lease_reads {
             self.former_promise = self.now + self.config.election_timeout;

@@ -47,7 +47,8 @@ impl Reads {
 }
 
 impl Freshness {
-    /// The largest permitted age of the last entry.
+    /// For timed reads: the largest permitted age of the last entry, whose time they return. `None`
+    /// for other reads.
     pub(super) fn time_within(self) -> Option<Duration> {
         match self {
             Self::Timed(within) => Some(within),
@@ -145,9 +146,9 @@ impl UnconfirmedReads {
 }
 
 impl NodeState {
-    /// Decides about new reads. Returns them if they have to wait. Otherwise they were answered:
-    /// bounded reads at once, if this node has everything that they need, and others as overload,
-    /// if too many reads wait.
+    /// Admits new reads, and returns them if they have to wait. Otherwise they have been answered:
+    /// bounded reads are served at once if this node is recent enough, and any reads are rejected
+    /// as overload if too many are waiting.
     pub(super) fn admit_reads(
         &mut self,
         reads: Vec<ReadId>,
@@ -185,8 +186,8 @@ impl NodeState {
         complete.is_some_and(|as_of| self.now.since(as_of) <= lag)
     }
 
-    /// Asks the leader for the index of these reads, with one request for all of them. They never
-    /// join a request that was sent before, because its answer may be older than they are.
+    /// Asks the leader for the read index of these reads, with one request for all of them. They
+    /// never join an earlier request, because its index may predate them.
     pub(super) fn forward_reads(
         &mut self,
         reads: ReadBatch,
@@ -309,8 +310,9 @@ impl NodeState {
                 break;
             }
             for batch in first.remove() {
-                // A lease relies on the clocks of several nodes, but bounded reads must rely only
-                // on this node's. A read at a known index has asked no leader.
+                // These two kinds do not advance `complete_as_of`. A lease relies on the clocks of
+                // several nodes, but bounded reads must rely only on this node's. A read at a known
+                // index has asked no leader.
                 if !matches!(batch.freshness, Freshness::Lease | Freshness::Known) {
                     let complete = self.reads.complete_as_of.max(Some(batch.requested_at));
                     self.reads.complete_as_of = complete;
@@ -422,9 +424,10 @@ impl Leader {
         state.committed.max(self.first)
     }
 
-    /// Sends a heartbeat to a reader that may not know the commit index. No round tells it, and
-    /// without it the reader applies nothing. This does not wait for the reader's acknowledgement,
-    /// which would cost a second round trip.
+    /// Sends a heartbeat to a reader that may not know the commit index. Its read needs no round of
+    /// heartbeats, so nothing else would tell it promptly, and until then it cannot apply the
+    /// entries. The heartbeat does not wait for the reader to acknowledge the entries, which would
+    /// cost a second round trip.
     fn tell_commit(&mut self, state: &NodeState, reader: NodeId, out: &mut Effects) {
         if let Some(progress) = self.peers.get_mut(&reader)
             && progress.noticed < state.committed

@@ -53,7 +53,8 @@ impl Leader {
         if self.read_quorum.rounds < FREQUENT_ROUNDS || !self.unconfirmed_reads.waits_for(round) {
             return;
         }
-        // Moved and not stopped, so that the node need not set its timer twice for each read.
+        // Postpone the timer instead of stopping it, so that the driver need not reset its timer
+        // twice for each read.
         state.timers.set(Timer::ReadQuorum, late_at(state));
         if self.read_quorum.chosen.is_some() {
             return;
@@ -66,7 +67,7 @@ impl Leader {
         self.read_quorum.chosen = Some(self.peers.keys().copied().filter(has_answered).collect());
     }
 
-    /// The chosen voters have confirmed no read for a while.
+    /// The chosen voters have confirmed no read for a while, so all peers are asked.
     pub(crate) fn on_read_quorum_late(&mut self, state: &mut NodeState, out: &mut Effects) {
         if !self.unconfirmed_reads.is_empty() {
             self.start_full_round(state, out);

@@ -7,12 +7,13 @@
 //! voter that has room (`priority`), and every node with a full disk purges as much of its log as
 //! it can (`snapshot`).
 //!
-//! **Command versions.** New releases of a program can have new commands, and the members are
-//! upgraded one after another. A member that cannot apply an entry has to stop or wait. So members
-//! tell their leader the latest version that they know, and the leader accepts the first command of
-//! a new version only if every member knows it. After that, the log contains the version, and all
-//! commands up to that version are accepted. A member that is down counts with the version that it
-//! has last announced, if a service remembers that (rule 260).
+//! **Command versions.** New releases of a program can have new commands, and a rolling upgrade
+//! updates the members one after another. A member that cannot apply an entry has to stop or wait.
+//! So members tell their leader the latest version that they know, and the leader accepts the first
+//! command of a new version only if every member knows it. After that, the log contains the
+//! version, and all commands up to that version are accepted. A member that is down counts with the
+//! version that it last announced, if the driver has supplied that by `set_last_versions`
+//! (rule 260).
 
 use crate::consensus::effect::Refusal;
 use crate::consensus::state::role::Leader;
@@ -27,8 +28,8 @@ use crate::restoration::Restoration;
 pub(crate) const DISK_IS_FULL: LogIndex = LogIndex::new(u64::MAX);
 
 impl NodeState {
-    /// The limit of the commands that are not applied yet: that of the group, or its share of its
-    /// host's.
+    /// The limit on the size of unapplied commands, in bytes: the group's own limit or its share of
+    /// the host's, whichever is lower.
     pub(crate) fn unapplied_bytes_max(&self) -> usize {
         let own = self.config.unapplied_bytes_max;
         let share = self
@@ -61,7 +62,8 @@ impl Leader {
                 voter == state.id || progress.is_some_and(|progress| state.has_heard(progress));
             is_running && full().all(|node| node != voter)
         };
-        // An abort makes room, because no member takes a snapshot during a restore.
+        // Always accept the abort of a restore. It lets the members free disk space, because they
+        // take no snapshot during a restore.
         let part = proposal.payload().as_restoration();
         let is_abort = matches!(part, Some(Restoration::Abort { .. }));
         (!is_abort && !quorum::has_majority(state.membership(), has_room)).then_some(voter)
@@ -89,8 +91,8 @@ impl Leader {
             }
             self.peers.get(&member)?.command_version
         };
-        // A remembered member may return with an older program, and stop. So the others must form a
-        // quorum.
+        // A member whose version is only remembered may come back with an older program, and halt.
+        // So use remembered versions only if the voters that have reported theirs form a quorum.
         let may_remember = quorum::has_majority(state.membership(), |voter| told(voter).is_some());
         let remembered = state.last_versions.as_ref().filter(|_| may_remember);
         let known = |member| told(member).or_else(|| remembered?.get(&member).copied());
@@ -129,8 +131,8 @@ impl Leader {
         if state.membership().is_being_destroyed() {
             return Some(Refusal::NotLeader(None));
         }
-        // This state machine would give a wrong response, or none. Entries of a verification may
-        // still pass, because they can clear the state.
+        // This node's state machine would give a wrong response, or none. If it has only diverged,
+        // entries other than commands still pass, because a verification may find it sound again.
         if state.withholds_state()
             && (state.apply.is_halted() || matches!(command.payload(), Payload::Command(_)))
         {
@@ -144,7 +146,8 @@ impl Leader {
         let waiting = self.unapplied_bytes + before;
         let is_full = waiting > 0 && waiting + bytes > state.unapplied_bytes_max();
 
-        // The jump would skip a command after it.
+        // A pending jump to a later index would skip any command appended after it
+        // (`snapshot/jump.rs`).
         (is_full || state.jump.is_some()).then_some(Refusal::Overloaded)
     }
 }

@@ -63,13 +63,15 @@ impl ApplyQueue {
         self.integrity == Integrity::New
     }
 
-    /// Whether it needs a snapshot even if the log has that snapshot's entries.
+    /// Whether the state machine needs a snapshot even if the log has all entries that the snapshot
+    /// covers: its data is missing, not yet initialized, or diverged and already copied aside.
     pub(crate) fn awaits_snapshot(&self) -> bool {
         let may_be_healed = self.integrity == Integrity::Healing { has_copy: true };
         (self.lacks_state() || self.is_new() || may_be_healed) && !self.is_restoring()
     }
 
-    /// Whether the state machine gets no entries for the moment, so that its callers wait.
+    /// Whether entries are held back from the state machine temporarily. Its callers wait, and do
+    /// not fail.
     pub(crate) fn is_paused(&self) -> bool {
         matches!(self.integrity, Integrity::New | Integrity::Healing { .. })
     }
@@ -78,13 +80,14 @@ impl ApplyQueue {
         self.integrity == Integrity::Outdated
     }
 
-    /// Whether the state machine gets no entries, which stay in the log.
+    /// Whether the state machine has halted, because its data is missing or its program is too old.
+    /// It gets no entries, but the log still stores them.
     pub(crate) fn is_halted(&self) -> bool {
         matches!(self.integrity, Integrity::Missing | Integrity::Outdated)
     }
 
-    /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule
-    /// 104).
+    /// Whether the state machine is restoring a snapshot. Meanwhile the node must not campaign,
+    /// because it could not serve clients (rule 104).
     pub(crate) fn is_restoring(&self) -> bool {
         self.restoring.is_some()
     }
@@ -163,7 +166,8 @@ impl NodeState {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         entries.retain(|entry| entry.index() <= through);
         let is_next = entries.first().is_some_and(|first| first.index() == next);
-        // A healing may have begun too, and its copy must have the state that is replaced.
+        // The replacement of a diverged state may have begun meanwhile too. The state must not
+        // change then, because it is copied aside first.
         if !self.apply.is_restoring() && !self.apply.is_paused() && is_next {
             self.apply.hand_over(entries.into(), out);
         }
@@ -175,8 +179,8 @@ impl NodeState {
         let last = meta.id().index;
         self.apply.handed = last;
         self.apply.backlog.0 = Some(Box::default());
-        // A machine whose program is too old would never finish the restore, and the node may have
-        // to campaign.
+        // A state machine whose program is too old would never finish restoring. Do not mark it as
+        // restoring, because that would permanently keep the node from campaigning.
         self.apply.restoring = Some(last).filter(|_| !self.apply.is_outdated());
         out.push(Effect::Restore(meta));
     }
@@ -186,7 +190,7 @@ impl NodeState {
         self.release_first_state(index);
         self.release_reads(out);
         self.pump_apply(out);
-        // An idle group has no heartbeats that would note the next part of a backlog.
+        // Heartbeats normally sample the lag, but an idle group on a host has none.
         if self.apply.behind.is_some() && self.hosting.is_some() {
             self.apply.check_lag(self.now, self.apply.handed);
         }

@@ -23,7 +23,8 @@ pub(crate) const HAS_BACKLOG: LogIndex = LogIndex::new(u64::MAX - 1);
 const ROUNDS_MAX: u32 = 10;
 
 impl NodeState {
-    /// Whether this node has not caught up yet. A halted state machine has a fault of its own.
+    /// Whether this node has not caught up yet. A halted state machine does not count, because it
+    /// is reported as a separate fault.
     #[inline]
     pub(crate) fn has_backlog(&self) -> bool {
         let backlog = self.apply.backlog.0.as_deref();
@@ -32,25 +33,26 @@ impl NodeState {
         self.apply.is_paused() || (is_behind && !self.apply.is_halted())
     }
 
-    /// The index through which everything is committed, also if this log lacks some of it.
+    /// The highest commit index that this node has heard of, even if its log ends earlier.
     pub(crate) fn heard_commit(&self) -> LogIndex {
         self.relied_on.index.max(self.committed)
     }
 
-    /// A heartbeat has named the committed entry `commit`.
+    /// Updates the backlog on a heartbeat, which names the committed entry `commit`.
     pub(crate) fn review_backlog(&mut self, commit: LogId) {
         if self.apply.is_slow(self.now) {
             self.apply.backlog.0.get_or_insert_default();
         }
 
-        // Before its first commit, a leader does not know how much of this log is committed. Entry
-        // 1 is the initial membership, and not a command.
+        // Until a leader has committed an entry of its own term, its commit index may be too low.
+        // That matters only if this log has entries after `commit`. Entry 1 does not count, because
+        // it is the initial membership.
         let has_tail = self.log.last().id.index > commit.index.max(LogIndex::FIRST);
         self.advance_backlog(commit.term == self.term() || !has_tail);
     }
 
-    /// Ends the current round if it is applied. The first round begins when this node
-    /// `knows_commit` of the group.
+    /// Ends the current round if its entries are applied. The first round begins once
+    /// `knows_commit` is true, which means that this node knows the group's commit index.
     #[inline]
     pub(crate) fn advance_backlog(&mut self, knows_commit: bool) {
         if let Some(backlog) = self.apply.backlog.0.take() {
@@ -58,6 +60,7 @@ impl NodeState {
         }
     }
 
+    /// The backlog that remains at the current applied index. `None` if the node has caught up.
     #[cold]
     fn rest_of(&self, mut backlog: Box<Backlog>, knows_commit: bool) -> Option<Box<Backlog>> {
         let commit = self.heard_commit();

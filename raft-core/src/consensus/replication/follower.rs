@@ -18,9 +18,9 @@ use crate::snapshot::lineage::{Lineage, Objection, OwnMembership};
 use crate::time::ClusterTime;
 
 impl Raft {
-    /// Becomes a follower of the sender, which leads the current term. Returns the parts that the
-    /// message is passed to, or `None` if the sender cannot lead, because the term has another
-    /// leader.
+    /// Becomes a follower of the sender, which claims to lead the current term. Returns the
+    /// follower role and the node's state, for handling the message. Returns `None` if the term has
+    /// a different leader.
     pub(crate) fn follow(
         &mut self,
         from: NodeId,
@@ -54,7 +54,8 @@ impl Raft {
         Some((follower, &mut self.state))
     }
 
-    /// The history that a snapshot must continue.
+    /// The facts about this node's committed history that a received snapshot must be consistent
+    /// with.
     pub(crate) fn lineage(&self) -> Lineage {
         self.state.lineage()
     }
@@ -116,14 +117,15 @@ impl Follower {
             return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
         }
 
-        // Entries are compared below, together with their checksums.
+        // Check `previous` here only for a probe. An append with entries is compared below, with
+        // checksums.
         let is_probe = entries.is_empty() || state.began_differently(previous);
         if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
 
-        // If the entries after ignored ones were rejected, the leader would repeat them all at
-        // once, again and again.
+        // While the bootstrap entry is being ignored (`bootstrap`), ignore the appends that follow
+        // it too. A rejection would make the leader resend them all at once, in an endless loop.
         let last = state.log.last().id.index;
         let follows_ignored =
             self.awaits_bootstrap && !entries.is_empty() && previous.index > last && commit <= last;
@@ -140,8 +142,8 @@ impl Follower {
         // which would be impossible if they are purged (rule 36).
         let known = state.committed;
 
-        // Every initial membership is entry 1.1, so only a checksum shows that two of them are
-        // equal.
+        // Every initial membership has term 1 and index 1, so only a checksum shows whether two are
+        // equal. An empty probe carries none, so reject it to make the leader send the entry.
         let is_doubtful = entries.is_empty()
             && previous.index == LogIndex::FIRST
             && self.verified.max(self.acknowledged) == LogIndex::ZERO;
@@ -235,8 +237,8 @@ impl Follower {
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
 
         state.review_backlog(commit.id);
-        // A new leader learns only later why a state machine has halted, and must not count on it
-        // meanwhile.
+        // Report a halted state machine as a backlog too. A new leader learns of the halt only
+        // later, and must not count on this node meanwhile.
         let is_behind = state.has_backlog() || state.apply.is_halted();
         let lost_after = lost_after.or(is_behind.then_some(HAS_BACKLOG));
 
@@ -245,8 +247,9 @@ impl Follower {
                 || state.committed < through
                 || (!may_lead && state.membership().is_voter(state.id))
                 || state.ended_incarnation_with_vote().is_some();
-            // A reply could be lost. Ending the delegation reliably reaches the leader, which then
-            // sends a normal heartbeat (`relay`).
+            // A relayed heartbeat gets no reply, because a reply could be lost. To report
+            // something, end the delegation: the hosts reliably tell the leader, which then sends
+            // an ordinary heartbeat (`relay`).
             self.is_delegated = !has_news;
             return;
         }
@@ -270,8 +273,10 @@ impl Follower {
         state.apply.lag(state.now) >= state.config.election_timeout
     }
 
-    /// Ignores the snapshot, or commits through its last entry, or installs it: the first if all of
-    /// it is committed here, the second if the log has its last entry (rule 102).
+    /// Handles a leader's snapshot (rule 102). If all of it is committed here, it is ignored. If
+    /// the log has its last entry, the log is committed through that entry. Otherwise the snapshot
+    /// is installed. A state machine that lacks its data restores the snapshot in the first two
+    /// cases too.
     fn on_snapshot(
         &mut self,
         state: &mut NodeState,
@@ -309,13 +314,15 @@ impl Follower {
 
 impl NodeState {
     fn lineage(&self) -> Lineage {
-        // The entries that a jump skips may have later terms than its landing.
+        // Stop at a pending jump (`snapshot/jump.rs`): the entries that it skips may have later
+        // terms than the position at which the log continues.
         let committed = self.until_jump(self.committed);
         let Some((membership_at, membership)) = self.memberships.committed(committed) else {
             return Lineage::default();
         };
 
-        // A recovery needs the votes of its members, whatever earlier memberships say.
+        // Ignore a membership from before the last recovery from quorum loss: the recovered group
+        // needs the votes of its members, whatever earlier memberships say.
         let is_member = self.hosting.is_some()
             && membership.incarnation(self.id) == Some(self.incarnation)
             && membership_at.term >= self.epoch.first_term();
@@ -341,8 +348,8 @@ impl NodeState {
         self.restore(meta, out);
     }
 
-    /// Gives a machine that lacks its state a snapshot from within the log. The log stays (rule
-    /// 228).
+    /// Restores a state machine that lacks its data from a snapshot that ends within the log. The
+    /// log is kept (rule 228).
     fn regain_state(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         self.compaction.snapshot = Some(meta.id());
         self.compaction.snapshot_bytes = meta.size;
@@ -366,8 +373,8 @@ impl NodeState {
         self.timers.stop(Timer::Snapshot);
     }
 
-    /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no
-    /// disk loses data: the same term and index with a different checksum, or a
+    /// Compares one of the leader's entries with this log. Returns a fault that Raft rules out
+    /// unless a disk loses data: the same term and index with a different checksum, or a
     /// [`conflict`](Self::conflict) (rule 32).
     #[inline]
     fn contradiction(&self, leader: NodeId, theirs: ChainLink) -> Option<Fault> {
@@ -383,8 +390,9 @@ impl NodeState {
         }
     }
 
-    /// The fault if this node has committed a different entry than the leader's entry `theirs`. A
-    /// purged entry had at most the term of the last purged one.
+    /// The fault, if the leader's entry `theirs` conflicts with an entry that this node has
+    /// committed. If that entry is purged, only an upper bound of its term is known: the term of
+    /// the last purged entry.
     pub(crate) fn conflict(&self, theirs: LogId) -> Option<Fault> {
         let is_rival = self.began_differently(theirs);
         if theirs.index > self.committed && !is_rival {

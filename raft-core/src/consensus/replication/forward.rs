@@ -44,8 +44,8 @@ struct Answer {
 
 /// The largest number of commands in one message, whatever their size.
 const COMMANDS_MAX: usize = 1_024;
-/// The number of bytes that the slowest usable link carries in a second. The node waits longer for
-/// an answer if more commands are on their way.
+/// The assumed throughput of the slowest usable link, in bytes per second. The timeout for an
+/// answer grows with the size of the unanswered commands, at this rate.
 const SLOWEST_LINK_BYTES: usize = 64 << 10;
 
 impl Forwards {
@@ -64,9 +64,9 @@ impl Forwards {
         self.taken.clear();
     }
 
-    /// Records a message with commands for the leader of `term`. Returns whether it is certain that
-    /// this node has not received the message before: it is, or was, that leader, and has not
-    /// recorded the number.
+    /// Records a message with commands for the leader of `term`. Returns whether the message is
+    /// certainly not a duplicate: `term` is the last term that this node has led, and the message's
+    /// number was not recorded yet.
     fn take_if_new(&mut self, term: Term, from: NodeId, forward: ForwardId) -> bool {
         term == self.led && self.taken.entry(from).or_default().insert(forward.0)
     }
@@ -210,8 +210,8 @@ impl Leader {
 
 impl NodeState {
     /// Sends commands to the leader, in messages of limited size. Rejects those that are too large
-    /// for an entry. Commands `in_order` get one message, because a second one may arrive although
-    /// the first is lost.
+    /// for an entry. With `in_order`, only one message is sent and the remaining commands are
+    /// rejected, because a second message could arrive although the first is lost.
     pub(crate) fn forward(
         &mut self,
         leader: NodeId,
@@ -333,8 +333,9 @@ impl NodeState {
         });
     }
 
-    /// Shortens the wait for the answers of `peer`, because they come soon or not at all: the
-    /// connection broke, or `peer` no longer leads. It counts as silent from `silent_at` on.
+    /// Shortens the timeout for the commands forwarded to `peer`, because the connection broke or
+    /// `peer` no longer leads, so answers come soon or never. Once a later term has a leader, the
+    /// wait ends as early as `silent_at`.
     pub(crate) fn doubt_forwards(&mut self, peer: NodeId, silent_at: Timestamp) {
         let soon = self.now + forward_timeout(&self.config);
         self.forwards.unanswered.0 = None;
@@ -373,7 +374,7 @@ impl NodeState {
     }
 }
 
-/// The time that an answer may take, besides the time that the commands travel.
+/// The timeout for an answer, excluding the time that the commands need to cross the link.
 fn forward_timeout(config: &Config) -> Duration {
     2 * config.election_timeout
 }

@@ -1,8 +1,9 @@
 //! Decides which heartbeats a leader on a host can skip, and when it needs no timer at all. With
 //! thousands of groups, their heartbeats would otherwise keep the host busy (`hosted`).
 //!
-//! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not
-//! [idle](Leader::is_idle).
+//! There is no explicit sleep or wake-up. After every step, the heartbeat timer runs if and only if
+//! the leader is not [idle](Leader::is_idle). A *round* is one numbered batch of heartbeats. A peer
+//! is *delegated* if the hosts track its liveness in place of the group.
 
 use super::leader::heartbeat;
 use crate::consensus::effect::Effects;
@@ -16,17 +17,17 @@ use crate::message::{Body, Round};
 const OVERDUE_WITHHELD_MAX: u32 = 2;
 
 impl Leader {
-    /// Sends those regular heartbeats that are needed. On a lone node, all are.
+    /// Sends those regular heartbeats that are needed. Outside a host, all are needed.
     ///
-    /// Otherwise each group whose work waits would add messages with every interval, and a host
-    /// that has fallen behind would never catch up (rule 200).
+    /// If a host sent all of them, every group with pending work would add messages in each
+    /// interval, and an overloaded host would never catch up (rule 200).
     pub(super) fn start_regular_round(&mut self, state: &mut NodeState, out: &mut Effects) {
         if !self.needs_round(state) {
             return;
         }
 
-        // A lost disk's vote is revoked only if the other voters have answered a round since
-        // (`check_quorum`).
+        // Ask all peers if a voter's incarnation does not count. The vote of a lost disk is revoked
+        // only after the other voters have answered a later round (`check_quorum`).
         let awaits_vote = |(peer, progress): (&NodeId, &Progress)| {
             state.membership().is_voter(*peer)
                 && self.counted_progress(state, *peer).is_none()
@@ -58,13 +59,15 @@ impl Leader {
         }
     }
 
-    /// Reads, also those by lease, count the replies to rounds.
+    /// Whether reads depend on heartbeat replies: leases are enabled, or reads have needed a round
+    /// since the last round to all peers.
     fn has_reads(&self, state: &NodeState) -> bool {
         state.config.lease_reads || self.read_quorum.rounds > 0
     }
 
-    /// Counts the peer as informed of the commit, and returns the heartbeat that tells it, unless a
-    /// reply is needed (`relay`).
+    /// Returns a relayed heartbeat, which tells `peer` the commit index and gets no reply
+    /// (`relay`), and records the peer as informed. `None` if the peer needs no heartbeat, or an
+    /// ordinary one.
     pub(crate) fn take_relayed_heartbeat(
         &mut self,
         state: &NodeState,
@@ -84,8 +87,8 @@ impl Leader {
 
         let progress = self.peers.get_mut(&peer)?;
         let (round, end) = progress.informed?;
-        // The peer's silence means that its last reply still holds, so there must be one for the
-        // current membership.
+        // By not replying, the peer confirms that its last reply still holds. So it must have
+        // replied at least once under the current membership.
         let has_replied = progress.round >= round && end >= state.memberships.current_at().index;
         if !has_replied || end == last || progress.matched < last {
             return None;
@@ -95,9 +98,9 @@ impl Leader {
         Some(heartbeat(state, Round::RELAYED, progress, last))
     }
 
-    /// Whether the peer can do without this regular heartbeat. The link tells both sides that the
-    /// other one is alive, and appends tell the commit index. One heartbeat in each election
-    /// timeout keeps the other facts current.
+    /// Whether the peer can do without this regular heartbeat. The link between the hosts tells
+    /// each side that the other is alive, and appends carry the commit index. One heartbeat in each
+    /// election timeout keeps the other facts current.
     fn can_wait(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
         if self.is_served(state, peer, progress) {
             return true;
@@ -131,6 +134,8 @@ impl Leader {
             || !peers.all(|(peer, progress)| self.is_served(state, *peer, progress))
     }
 
+    /// Whether every peer must get the regular heartbeat: outside a host, and while a read, a
+    /// leadership transfer or a membership change is pending.
     fn needs_full_round(&self, state: &NodeState) -> bool {
         state.hosting.is_none()
             || self.unconfirmed_reads.count() > 0
@@ -138,6 +143,8 @@ impl Leader {
             || state.membership().goal().is_some()
     }
 
+    /// Whether the peer needs no heartbeat, because it is down or up to date. A removed peer always
+    /// needs one.
     fn is_served(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
         progress.removed_at.is_none()
             && (state.is_down(peer) || self.is_current(state, peer, progress))
@@ -187,8 +194,8 @@ impl Leader {
         }
     }
 
-    /// A late reply may replace newer facts about its sender. No regular round would correct them
-    /// on an idle leader, so it needs one more.
+    /// Handles a reply to an earlier round, which may overwrite newer facts about its sender. An
+    /// idle leader sends no regular round that would correct them, so this forces one.
     pub(crate) fn doubt_late_reply(
         &mut self,
         peer: NodeId,
@@ -206,13 +213,15 @@ impl Leader {
         }
     }
 
-    /// Whether the host watches the peer, and a heartbeat would tell neither side anything new.
+    /// Whether the peer is delegated and up to date, so that a heartbeat would tell neither side
+    /// anything new.
     fn is_current(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
         let last = state.log.last().id.index;
         let knows_commit = |(round, end)| end == last && progress.round >= round;
-        // A voter that cannot lead is being repaired, or is slow, and only its replies tell when
-        // that is over. A full disk ends the delegation when it has room again. A vote that waits
-        // for an operator does not come back by itself.
+        // A voter that cannot lead is usually being repaired or slow, and only its replies tell
+        // when that is over, so it keeps getting heartbeats. There are two exceptions. A voter with
+        // a full disk ends the delegation itself when it has space again. And a vote that only an
+        // operator can give back does not return by itself.
         let is_lasting = self.full_disks.contains(&peer)
             || (self.counted_progress(state, peer).is_none()
                 && state.membership().incarnation(peer).is_some()

@@ -1,10 +1,11 @@
 //! Measures replication lag as a time: for how long a member has lacked an entry (rules 417 to
 //! 419).
 //!
-//! The obvious measures mislead. Heartbeats have their own lane, so contact with a member does not
-//! show that entries arrive. And the number of missing entries does not show how long they will
-//! take. So this time decides the health verdict, the admission of proposals, and whether a leader
-//! that cannot deliver its entries steps down.
+//! The obvious measures mislead. Heartbeats travel on their own lane of the transport, so contact
+//! with a member does not show that entries arrive. And the number of missing entries does not show
+//! how long they will take. So this time decides the health verdict, the admission of proposals,
+//! and whether a leader that cannot deliver its entries steps down. In this file, entries
+//! are *lost* if the network drops them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,9 +19,9 @@ use crate::id::{LogIndex, NodeId};
 use crate::message::ForwardId;
 use crate::time::Timestamp;
 
-/// A leader whose entries were lost has the longest log, and would win the next election. So it
-/// does not campaign for this many election timeouts. It campaigns after that, because it may be
-/// the only node that can lead.
+/// A leader that stepped down because its entries did not arrive has the longest log, and would win
+/// the next election. So it does not campaign for this many election timeouts. It campaigns after
+/// that, because it may be the only node that can lead.
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 /// Such a node also declines leadership transfers for this many election timeouts.
 const UNWILLING_TIMEOUTS: u32 = 200;
@@ -29,7 +30,7 @@ const UNWILLING_TIMEOUTS: u32 = 200;
 const UNANSWERED_MAX: Duration = Duration::from_secs(5);
 
 impl Leader {
-    /// Entries are about to be appended.
+    /// Records the time of an append. Called just before the entries are added to the log.
     #[inline]
     pub(super) fn time_append(&mut self, state: &NodeState) {
         let stored_by_all = || stored_by_all(self.peers.values(), state);
@@ -51,7 +52,7 @@ impl Leader {
         }
     }
 
-    /// Whether a commit that needs this member would be late.
+    /// Whether this member lags so much that a commit that needs it would be delayed.
     #[inline]
     pub(crate) fn is_behind(&self, state: &NodeState, progress: &Progress) -> bool {
         // A new leader does not know the age of the entries that were committed before its
@@ -67,8 +68,9 @@ impl Leader {
         self.note_lost_entries(state, peer, at..at);
     }
 
-    /// The connection to `peer` timed out at the time `at`. A stream delivers nothing after a lost
-    /// packet, so the loss covers all the time for which the commit has waited without an arrival.
+    /// Records that the connection to `peer` timed out at the time `at`. A stream delivers nothing
+    /// after a lost packet. So entries count as lost since the oldest uncommitted entry that the
+    /// peer lacks was appended, or since entries last arrived, whichever is later.
     fn note_timeout(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
         let Some(progress) = self.peers.get(&peer) else {
             return;
@@ -89,7 +91,8 @@ impl Leader {
             return;
         };
 
-        // The lane of a node that is down fails too.
+        // Do not count losses to a peer that lacks nothing, or that is not heard at all: the
+        // connection to a node that is down fails too.
         if !state.has_heard(progress) || progress.matched >= state.log.last().id.index {
             progress.losses.0 = Losses::default();
         } else if self.append_times.0.after(progress.matched) <= during.end {
@@ -172,7 +175,7 @@ impl NodeState {
         })
     }
 
-    /// The leader has appended forwarded commands.
+    /// Records that the leader has appended forwarded commands, which now wait for their commit.
     pub(super) fn note_placed(&mut self, forward: PlacedForward) {
         self.forget_placed();
         self.forwards.placed.0.push_back(forward);
@@ -189,13 +192,13 @@ impl NodeState {
         }
     }
 
-    /// Proposals of this size are no longer under way, because they are committed.
+    /// Adds proposals that are no longer in flight to the counter of `take_delivered_bytes`.
     pub(crate) fn note_delivered(&mut self, bytes: usize) {
         self.delivered_bytes.0 = self.delivered_bytes.0.saturating_add(bytes);
     }
 
-    /// The time and the size of each message with commands that the current leader has not
-    /// committed.
+    /// The send time and the size of each forwarded message whose commands the current leader has
+    /// not committed.
     fn uncommitted_forwards(&self) -> impl Iterator<Item = (Timestamp, usize)> {
         let (term, commit) = (self.term(), self.heard_commit());
         let placed = self.forwards.placed.0.iter();
@@ -203,7 +206,7 @@ impl NodeState {
         let sent = self.forwards.waiting.values();
         let sent = sent.filter(move |sent| sent.term == term);
 
-        // One message without an answer is an ordinary loss.
+        // A single unanswered message is an ordinary loss, and does not indicate a slow link.
         let unanswered = self
             .unanswered()
             .filter(|given_up| given_up.first != given_up.last);
@@ -234,8 +237,7 @@ impl Raft {
             .collect()
     }
 
-    /// A connection between this host and that of `peer` broke at the time `at`. A repetition
-    /// changes nothing.
+    /// A connection between this host and that of `peer` broke at the time `at`. Idempotent.
     pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
             leader.note_loss_at(&self.state, peer, at);
@@ -245,16 +247,15 @@ impl Raft {
         }
     }
 
-    /// The connection for entries to `peer` timed out at the time `at`. A repetition changes
-    /// nothing.
+    /// The connection that carries entries to `peer` timed out at the time `at`. Idempotent.
     pub(crate) fn note_timeout(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
             leader.note_timeout(&self.state, peer, at);
         }
     }
 
-    /// For how long the oldest proposal has waited for its commit at the time `now`. A leader knows
-    /// that of all proposals, and any other node of those that it has forwarded.
+    /// How long the oldest uncommitted proposal has waited at the time `now`. A leader considers
+    /// all proposals, and any other node those that it has forwarded.
     #[inline]
     pub(crate) fn commit_wait(&self, now: Timestamp) -> Duration {
         let state = &self.state;
@@ -279,8 +280,8 @@ impl Raft {
         self.state.unanswered().is_some()
     }
 
-    /// The size of the proposals that were under way and are committed, since the last call, in
-    /// bytes.
+    /// Returns and resets the size, in bytes, of the proposals that have left `bytes_under_way`
+    /// because they were committed (on a leader: applied).
     pub(crate) fn take_delivered_bytes(&mut self) -> usize {
         self.state.forget_placed();
         std::mem::take(&mut self.state.delivered_bytes.0)

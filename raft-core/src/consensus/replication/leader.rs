@@ -20,9 +20,9 @@ use crate::time::{ClusterTime, Timestamp};
 
 /// A group is idle if nothing was written for this many election timeouts.
 const IDLE_AFTER_TIMEOUTS: u32 = 10;
-/// The pause between the heartbeats of an idle group, in percent of the heartbeat interval. Two
-/// such pauses end at least one interval before an election timeout, and a leader that is later
-/// than that suspends the check of its quorum.
+/// The pause between the heartbeats of an idle group, in percent of the heartbeat interval. It is
+/// used only if two such pauses end at least one interval before an election timeout. A leader
+/// whose timer fires more than one interval late suspends its quorum check (`on_heartbeat_due`).
 const IDLE_PAUSE_PERCENT: u32 = 250;
 
 impl Leader {
@@ -69,7 +69,7 @@ impl Leader {
         self.append_first_entries(state, out);
         let heartbeat = state.now + state.config.heartbeat_interval;
         state.timers.set(Timer::Heartbeat, heartbeat);
-        // This node now confirms the reads for which it has asked other leaders.
+        // Reads that this node had forwarded to an earlier leader are now its own to confirm.
         let next = Round(self.round.0 + 1);
         let timed_by = state.landing().map_or(self.first, LogIndex::next);
         for reads in state.take_forwarded_reads() {
@@ -122,14 +122,15 @@ impl Leader {
         }
         Self::end_idle_pause(state);
 
-        // The end of a restore has the time of the restored state.
+        // The entry that ends the restore of a backup must not have an earlier time than the
+        // backup.
         for time in commands.iter().filter_map(Proposal::not_before) {
             self.advance_time_to(state, time);
         }
         let time = self.cluster_time(state);
 
-        // Each entry follows the one before it, and needs at least the same version of commands.
-        // The log itself has none of them yet.
+        // Each entry chains to the one before it, and needs at least the same command version.
+        // Track both here, because the log gets the entries only afterwards.
         let mut last = state.log.last();
         let mut version = 0;
         let place = |proposal: Proposal| {
@@ -202,8 +203,8 @@ impl Leader {
                 let claim = "to store entries that were never sent";
                 return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
             }
-            // The follower has completed the jump before this leader, so it lacks nothing of this
-            // log.
+            // The follower has completed the jump to a later index (`snapshot/jump.rs`) before this
+            // leader, so it lacks nothing of this log.
             matched = state.log.last().id.index;
         }
 
@@ -298,7 +299,8 @@ impl Leader {
         // then.
         let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
         let is_quiet = unwritten >= IDLE_AFTER_TIMEOUTS * timeout && !is_busy;
-        // A leader without answers must notice in time that it has lost its quorum.
+        // Without replies, keep the short interval, so that the loss of the quorum is noticed in
+        // time.
         let is_answered = self.answered_round(state) == Some(self.round);
         match is_quiet && is_answered && timeout >= 6 * interval {
             true => interval * IDLE_PAUSE_PERCENT / 100,
@@ -321,8 +323,8 @@ impl Leader {
         })
     }
 
-    /// The latest time at which, or after which, a majority of the voters was heard. This node
-    /// counts as heard now.
+    /// The latest time since which a majority of the voters has been heard. This node counts as
+    /// heard now.
     pub(crate) fn quorum_heard(&self, state: &NodeState) -> Option<Timestamp> {
         quorum::agreed(state.membership(), |voter| {
             if voter == state.id {

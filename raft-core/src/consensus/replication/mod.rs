@@ -279,7 +279,8 @@ impl Leader {
         // The log is not kept for a follower that does not answer.
         let needed_after = |progress: &Progress| progress.needed_after(state.has_heard(progress));
         let needed = self.peers.values().filter_map(needed_after);
-        // A purge for the host leaves no trailing entries, so those that a follower lacks are kept.
+        // When the host's shared log is full, a purge keeps no trailing entries. So keep explicitly
+        // the entries that a running follower lacks.
         let lagging = self.peers.values();
         let lagging = lagging.filter(|progress| state.is_crowded() && state.has_heard(progress));
         let needed = needed.chain(lagging.map(|progress| progress.matched));
@@ -287,7 +288,8 @@ impl Leader {
     }
 }
 
-/// Decides what to send to a follower next. The entries through `floor` count as purged.
+/// Decides what to send to a follower next. The entries through `floor` count as purged, so that a
+/// follower that lacks them gets a snapshot (`replay_floor`).
 fn next_for(progress: &Progress, floor: LogIndex, state: &NodeState) -> Next {
     let config = &state.config;
     let last = state.log.last().id.index;

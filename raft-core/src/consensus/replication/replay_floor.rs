@@ -10,7 +10,8 @@ use crate::consensus::state::NodeState;
 use crate::consensus::state::role::{Leader, Role};
 use crate::id::{Incarnation, LogIndex, NodeId};
 
-/// With the pauses between them, this many failures take about 130 heartbeat intervals.
+/// After this many failed snapshots in a row, the replay floor is ignored. With the backoff between
+/// them, that takes about 130 heartbeat intervals.
 const SNAPSHOT_FAILURES_MAX: u32 = 8;
 
 impl Raft {
@@ -53,7 +54,8 @@ impl Leader {
 
         let progress = self.peers.get(&member)?;
         let floor = self.replay_floors.get(&(member, progress.incarnation?))?;
-        // A snapshot ends with an applied entry, and the later ones may need this member to commit.
+        // Cap the floor at the applied index. A snapshot can reach no further, and the later
+        // entries may need this member's acknowledgement to be committed.
         (progress.snapshot_failures < SNAPSHOT_FAILURES_MAX)
             .then_some(state.apply.applied.min(*floor))
     }

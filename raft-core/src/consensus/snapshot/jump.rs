@@ -29,13 +29,14 @@ impl Raft {
         self.state.jump.is_some()
     }
 
-    /// The state machine has applied `jump`, and is at `applied`.
+    /// Called when the state machine has applied the entry of `jump`, and reports the index
+    /// `applied`. That is the landing, unless the backup was incomplete.
     #[cold]
     pub(crate) fn close_jump(&mut self, jump: Jump, applied: LogIndex, out: &mut Effects) {
         let state = &mut self.state;
         if applied != jump.landing.id.index {
-            // The backup is incomplete. Every member finds that, so the log continues after the
-            // entry.
+            // The backup is incomplete, so there is no jump. Every member finds the same, and the
+            // log continues right after the jump entry.
             if let Role::Leader(leader) = &mut self.role {
                 leader.stop_awaiting_landing(state, out);
             }
@@ -45,7 +46,8 @@ impl Raft {
         match &mut self.role {
             Role::Leader(leader) => leader.continue_after_landing(state, out),
             Role::Follower(follower) => {
-                // This answers the appends that it has ignored.
+                // Acknowledge the landing, in place of the appends that this follower ignored while
+                // it waited to land (`awaits_landing`).
                 if let Some(leader) = follower.leader {
                     state.send_when_durable(leader, Body::AppendAccepted { matched: applied }, out);
                 }
@@ -56,7 +58,8 @@ impl Raft {
 }
 
 impl Leader {
-    /// Begins again as after an election, because the first entry of the term may have been void.
+    /// After landing, appends a first entry of the term as after an election, because the original
+    /// one may have been void.
     fn continue_after_landing(&mut self, state: &mut NodeState, out: &mut Effects) {
         let landing = state.log.last().id.index;
         self.first = landing.next();
@@ -65,7 +68,7 @@ impl Leader {
                 progress.follow_snapshot(landing);
             }
         }
-        // A successor that had the whole log needs the new entry too.
+        // The target of a transfer had the whole log, but now needs the new entry too.
         if let Some(transfer) = &mut state.transfer
             && transfer.stage == TransferStage::Ordered
         {
@@ -76,7 +79,8 @@ impl Leader {
         self.replicate_to_all(state, out);
     }
 
-    /// Fails the reads, because some may wait for an index that the log will not reach.
+    /// Called when a jump does not take place. Fails the unconfirmed reads, because some may wait
+    /// for an index that the log will not reach.
     fn stop_awaiting_landing(&mut self, state: &mut NodeState, out: &mut Effects) {
         std::mem::take(&mut self.unconfirmed_reads).fail(state, out);
         self.commit_notices.clear();
@@ -94,7 +98,8 @@ impl NodeState {
         self.jump.as_ref().map_or(through, |it| through.min(it.at))
     }
 
-    /// Whether this node is about to land, and the leader, whose log has `theirs`, has done so.
+    /// Whether an append after the entry `theirs` must be ignored, because the leader has already
+    /// landed and this node is about to.
     pub(crate) fn awaits_landing(&mut self, theirs: LogId, out: &mut Effects) -> bool {
         let Some(&Jump { at, landing }) = self.jump.as_deref() else {
             return false;
@@ -105,17 +110,18 @@ impl NodeState {
         at <= self.committed && theirs.index >= landing.id.index
     }
 
-    /// Whether a leader that has not landed may have `theirs` after a jump that this node has
-    /// applied. Neither a bootstrap nor a recovery leaves a jump open, so the landing has a later
-    /// term than those.
+    /// Whether `theirs` may be a void entry, from a leader that has not yet made the jump that this
+    /// node has made. Such an entry does not conflict with this log. Neither a bootstrap nor a
+    /// recovery leaves a jump open, so a landing has a later term than the entries that those
+    /// create.
     pub(crate) fn may_be_void(&self, theirs: LogId) -> bool {
         let base = self.log.base().id;
         let first_term = self.epoch.first_term().max(Term::ZERO.next());
         base.is_far_ahead_of(theirs) && base.term > first_term
     }
 
-    /// No void entry changes the membership or the command version, so those of the log are those
-    /// of the snapshot.
+    /// Replaces the log by the snapshot at `landing`. No void entry changes the membership or the
+    /// command version, so the log's current ones are also the snapshot's.
     fn land(&mut self, landing: ChainLink) {
         self.continue_after(landing, self.log.last_time(), self.log.command_version());
         self.memberships.forget_before(landing.id.index);

@@ -39,7 +39,7 @@ impl Compaction {
 
 impl NodeState {
     /// Requests a snapshot if enough was applied since the last one, in entries or in bytes, or if
-    /// the disk needs one.
+    /// one is needed to free disk space (`room`).
     pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
         let last = self.snapshot_end().max(self.compaction.failed_at);
         let entries = self.apply.applied.distance_from(last);
@@ -53,8 +53,8 @@ impl NodeState {
         self.await_snapshot();
     }
 
-    /// The snapshot timer has fired: `snapshot_interval` has passed, or the host needs the space of
-    /// this group's log.
+    /// The snapshot timer has fired: `snapshot_interval` has passed, the host needs the space of
+    /// this group's log, or a failed snapshot is to be retried.
     pub(super) fn on_snapshot_due(&mut self, needed_after: LogIndex, out: &mut Effects) {
         if self.is_crowded() {
             self.purge_unneeded(needed_after);
@@ -99,12 +99,13 @@ impl NodeState {
         newest.map_or(LogIndex::ZERO, |last| last.index)
     }
 
-    /// The last index of the oldest snapshot that the node can start from. It is useless without
-    /// the log after it.
+    /// The last index of the *fallback snapshot*: the oldest one that the node can start from. That
+    /// snapshot is useless without the log after it.
     ///
-    /// With sessions, the empty state counts as the snapshot before the first one. Otherwise the
-    /// first snapshot would cut off every subscriber that is behind it, although the log keeps the
-    /// trailing entries (rule 380).
+    /// With client sessions, a subscription must begin at a snapshot or at the start of the log
+    /// (`subscribers`). So the empty state counts as the snapshot before the first one. Otherwise
+    /// the first snapshot would cut off every subscriber that is behind it, although the log keeps
+    /// the trailing entries (rule 380).
     pub(super) fn fallback_end(&self) -> LogIndex {
         let empty_state = self.compaction.has_sessions.then_some(LogId::ORIGIN);
         let previous = self
@@ -139,6 +140,8 @@ impl NodeState {
         self.consider_snapshot(out);
     }
 
+    /// Records a snapshot that this node has taken, and purges the entries that are no longer
+    /// needed.
     fn keep_snapshot(&mut self, meta: &SnapshotMeta, needed_after: LogIndex) {
         let newest = self.compaction.snapshot;
         let keeps_previous = self.keeps_previous(meta.id().index);
@@ -169,18 +172,19 @@ impl NodeState {
             ..
         } = *self.config;
         self.compaction.purge_through = self.log.purge_end(end, trailing_entries, trailing_bytes);
-        // The part for followers that are catching up is limited too.
+        // Keep at most `catch_up_bytes` for followers that are catching up.
         let needed_at_most = self.log.purge_end(end, u64::MAX, catch_up_bytes);
         self.purge_unneeded(needed_after.max(needed_at_most));
     }
 
-    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A
-    /// full disk and a full log of a host keep no other entries of that part.
+    /// Purges the log through `replaced_end`, except the entries after `needed_after`, which
+    /// followers still need.
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
         self.purge(self.replaced_end().min(needed_after));
     }
 
-    /// Whether [`Self::purge_unneeded`] would purge an entry. `needed_after` is rarely called.
+    /// Whether [`Self::purge_unneeded`] would purge an entry. `needed_after` is a closure because
+    /// its value is rarely needed.
     pub(super) fn has_unneeded(&self, needed_after: impl FnOnce() -> LogIndex) -> bool {
         let (purged, through) = (self.log.base().id.index, self.replaced_end());
         through > purged && {
@@ -189,6 +193,9 @@ impl NodeState {
         }
     }
 
+    /// The index through which snapshots allow the log to be purged. If the disk or the host's
+    /// shared log is short of space, that is the end of the newest snapshot, so no trailing entries
+    /// stay.
     fn replaced_end(&self) -> LogIndex {
         let lacks_room = self.disk_is_full || self.compaction.cost.room.is_being_made;
         match lacks_room || self.is_crowded() {
@@ -254,12 +261,13 @@ impl NodeState {
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 
 impl Raft {
-    /// For the replica, which knows why and how a snapshot is taken.
+    /// The estimate of a snapshot's cost. The replica updates it, because only the replica knows
+    /// why and how each snapshot is taken.
     pub(crate) fn snapshot_cost(&mut self) -> &mut SnapshotCost {
         &mut self.state.compaction.cost
     }
 
-    /// Records that the state machine has sessions.
+    /// Records that the state machine keeps a table of client sessions.
     pub(crate) fn note_sessions(&mut self) {
         self.state.compaction.has_sessions = true;
     }
@@ -278,7 +286,7 @@ impl Leader {
     /// leadership is transferred to the best one that keeps up. If there is none, no node could do
     /// better, and this one continues with the snapshot that is being taken.
     fn on_snapshot_unreadable(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
-        // No stream may have begun, so no report of its end is awaited.
+        // The stream may never have begun, so do not wait for a report of its end.
         self.snapshots.forget(to);
         self.fail_snapshot(state, to);
         let keeps_up = |peer: &NodeId| {

@@ -12,8 +12,9 @@
 //! ```
 //!
 //! If a snapshot ended between begin and end, the first chunks could be purged. A member that
-//! starts from that snapshot could then not restore the backup. Only a placeholder may end there,
-//! because its node has the chunks elsewhere (`replica/workers/spooling.rs`).
+//! starts from that snapshot could then not restore the backup. The exception is a placeholder, a
+//! snapshot that records only a durable state machine's position: its node keeps the chunks outside
+//! the log (`replica/workers/spooling.rs`).
 
 use bytes::Bytes;
 
@@ -40,7 +41,7 @@ pub enum Gathered {
     Part,
     /// The entry ends a restore, and the log holds the whole backup.
     Whole(Backup),
-    /// The entry belongs to a restore that is over, or ends one that is incomplete, for this
+    /// The entry belongs to a restore that is over, or shows that the backup is incomplete. Has the
     /// reason.
     Incomplete(&'static str),
 }
@@ -60,7 +61,7 @@ impl Gathering {
         self.open.is_some()
     }
 
-    /// Takes the next applied entry.
+    /// Processes the next applied entry, and returns what it means for the restore.
     pub fn take(&mut self, entry: &Entry) -> Gathered {
         // An entry of a different term ends a restore. Its leader has lost the leadership, and has
         // already told the caller that the restore has failed.

@@ -13,16 +13,19 @@ use crate::consensus::state::timer::Timer;
 const GAIN_BYTES_MIN: u64 = 1 << 20;
 /// The same on a host, whose disk many short logs can fill.
 const HOSTED_GAIN_BYTES_MIN: u64 = 16 << 10;
-/// It must also free this fraction of its own size or of the reserve, whichever is less.
+/// It must also free more than its own size or `disk_reserve`, whichever is less, divided by this
+/// number.
 const GAIN_DIVISOR: u64 = 8;
 /// The backoff after a failure starts at a second, and doubles at most this often.
 const DOUBLINGS_MAX: u8 = 6;
 
 impl NodeState {
-    /// Whether the disk is full, or the next snapshot may soon not fit beside the reserve.
+    /// Whether the disk is full, or the next snapshot may soon not fit without using up
+    /// `disk_reserve`.
     #[inline]
     pub(super) fn is_short_of_room(&self) -> bool {
-        // The state may have grown by all that was logged.
+        // In the worst case, the state machine has grown by all bytes applied since the last
+        // snapshot.
         let needed = || {
             self.next_snapshot_bytes()
                 .saturating_add(self.apply.bytes_since_snapshot)
@@ -32,8 +35,8 @@ impl NodeState {
         self.disk_is_full || free.is_some_and(|free| free < needed())
     }
 
-    /// While room is short: returns whether to take a snapshot now, or else plans the retry of a
-    /// failed one.
+    /// Called while disk space is short. Returns whether to take a snapshot now. After a failed
+    /// snapshot, returns `false` and may schedule a retry instead.
     #[cold]
     pub(super) fn plan_room(&mut self) -> bool {
         let room = self.compaction.cost.room;
@@ -44,8 +47,8 @@ impl NodeState {
             return self.would_gain_room(self.apply.bytes_since_snapshot);
         };
 
-        // An attempt that does not fit rejects writes while it lasts, so it is repeated only if
-        // they are rejected anyway.
+        // A snapshot that does not fit fills the disk, so that writes are rejected while it is
+        // being written. So retry only if the disk is full and they are rejected anyway.
         let logged = || {
             self.log
                 .bytes_between(self.snapshot_end(), self.apply.applied)
@@ -58,7 +61,8 @@ impl NodeState {
         false
     }
 
-    /// Whether a snapshot that purges `logged` bytes is worth its work.
+    /// Whether a snapshot that lets `logged` bytes of the log be purged frees enough space to be
+    /// worth taking.
     fn would_gain_room(&self, logged: u64) -> bool {
         let compaction = &self.compaction;
         let room = &compaction.cost.room;
@@ -66,8 +70,9 @@ impl NodeState {
             return false;
         }
 
-        // If the state is on disk, a full snapshot that was taken for a member or a backup is a
-        // second copy of it. A placeholder can replace that.
+        // If the state machine keeps its data on disk, a full snapshot that was taken for a member
+        // or a backup is a second copy of that data. A placeholder, which records only the log
+        // position, can replace it.
         let has_second_copy = (room.is_on_disk || room.copies_nothing)
             && !room.is_newest_minimal
             && compaction.snapshot_bytes > GAIN_BYTES_MIN;
@@ -80,6 +85,7 @@ impl NodeState {
         logged > least.max(share) || (self.disk_is_full && has_second_copy)
     }
 
+    /// The estimated disk space of the next snapshot, in bytes.
     fn next_snapshot_bytes(&self) -> u64 {
         match self.compaction.cost.room.copies_nothing {
             true => 0,

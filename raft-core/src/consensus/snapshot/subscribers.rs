@@ -20,8 +20,8 @@ use crate::consensus::stored_state::Recovery;
 use crate::id::{LogId, LogIndex};
 
 impl NodeState {
-    /// Whether the previous snapshot, or without one the empty state, outlasts a snapshot that ends
-    /// at `end`.
+    /// Whether the previous snapshot (or the empty state, if there is none) stays when a new
+    /// snapshot ends at `end`. The new snapshot then replaces the current newest one instead.
     pub(super) fn keeps_previous(&self, end: LogIndex) -> bool {
         let (compaction, config) = (&self.compaction, &self.config);
         let previous = compaction.previous.unwrap_or_default().index;
@@ -39,7 +39,9 @@ impl NodeState {
             return false;
         }
 
-        // If snapshots keep coming early, the log must still be purged as often as without them.
+        // If snapshots keep coming early, the previous one would stay indefinitely, and so would
+        // its log. So drop it once the log that only it needs is large enough to trigger a regular
+        // snapshot.
         let size = match compaction.cost.room.copies_nothing {
             true => 0,
             false => compaction.snapshot_bytes,
@@ -52,8 +54,8 @@ impl NodeState {
 }
 
 impl Raft {
-    /// The snapshot that must stay for subscribers when the newest one ends at `newest`, although
-    /// there may be later ones.
+    /// The last index of the older snapshot that must be kept for subscribers when the newest
+    /// snapshot ends at `newest`, even if there are snapshots between the two.
     pub(crate) fn spared_snapshot(&self, newest: LogIndex) -> Option<LogIndex> {
         let previous = self.state.compaction.previous?;
         self.state.keeps_previous(newest).then_some(previous.index)

@@ -15,8 +15,8 @@ pub(crate) struct AppendTimes {
     opened: Timestamp,
     /// The time of the last append.
     latest: Timestamp,
-    /// The oldest first. `None` while every member keeps up, so that an idle group has no memory
-    /// for them.
+    /// The marks, oldest first. `None` while every member keeps up, so that an idle group allocates
+    /// nothing for them.
     #[expect(clippy::box_collection, reason = "most leaders have none")]
     marks: Option<Box<VecDeque<TimeMark>>>,
 }
@@ -34,7 +34,8 @@ const RESOLUTION: Duration = Duration::from_millis(100);
 const MARKS_MAX: usize = 64;
 
 impl AppendTimes {
-    /// The entries from before the election count as appended with it.
+    /// The times of a new leader. Entries from before its election count as appended at
+    /// `elected_at`.
     pub(crate) fn since(elected_at: Timestamp) -> Self {
         Self {
             opened: elected_at,
@@ -43,7 +44,8 @@ impl AppendTimes {
         }
     }
 
-    /// Entries are appended after `last`. `stored_by_all` is rarely called.
+    /// Records that entries are appended after the index `last`. `stored_by_all` returns the index
+    /// that every member has stored; it is a closure because it is rarely needed.
     #[inline]
     pub(crate) fn note(
         &mut self,

@@ -14,8 +14,8 @@ pub(crate) struct Seen {
 /// If there are more ranges than this, two neighbouring ones are joined. The numbers between them
 /// then count as seen.
 const RUNS_MAX: usize = 256;
-/// Each series begins at a random number, so two numbers that are further apart than this belong to
-/// different ones.
+/// A sender begins a new series at a random number after each restart. Two numbers that are further
+/// apart than this count as belonging to different series.
 const SERIES_SPAN: u64 = 1 << 32;
 
 impl Seen {
@@ -39,7 +39,7 @@ impl Seen {
         true
     }
 
-    /// Whether a later number of the same series was added before this new one.
+    /// Whether a later number of the same series has been added already. `number` must be new.
     pub(crate) fn has_successor_of(&self, number: u64) -> bool {
         let series = number..=number.saturating_add(SERIES_SPAN);
         self.runs.range(series).next().is_some()

@@ -9,10 +9,11 @@ use std::time::Duration;
 use crate::id::{LogIndex, NodeId};
 use crate::time::Timestamp;
 
-/// A write is slow if the leader's disk takes this many times as long as a quorum of followers,
-/// with their round trips.
+/// A write is slow if the leader's disk takes this many times as long as a quorum of followers
+/// takes, including their network round trips.
 const SLOW_FACTOR: u32 = 4;
-/// A smaller difference is not worth a change of the leader.
+/// A write is slow only if the leader's disk also takes at least this much longer. A smaller
+/// difference is not worth a change of leader.
 const SLOW_DIFFERENCE_MIN: Duration = Duration::from_millis(10);
 
 /// A value that is left out of the state's hash. Safety does not depend on it, so the model check
@@ -23,6 +24,7 @@ pub(crate) struct Unhashed<T>(pub(crate) T);
 /// A leader's comparison of its disk with those of its followers. It times one write at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskRace {
+    /// The write that is being timed, if any.
     timed: Option<TimedWrite>,
     /// `None` while the leader's disk keeps up.
     pub(crate) streak: Option<Box<SlowStreak>>,
@@ -30,12 +32,14 @@ pub(crate) struct DiskRace {
 
 #[derive(Clone, Copy, Debug)]
 struct TimedWrite {
+    /// The index of the write's last entry.
     last: LogIndex,
     began: Timestamp,
+    /// When the write was committed. `None` until then.
     committed: Option<Timestamp>,
 }
 
-/// A time in which most of a leader's writes were slow.
+/// A period in which most of a leader's writes were slow.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowStreak {
     pub(crate) score: SlowScore,
@@ -48,7 +52,8 @@ pub(crate) struct SlowStreak {
     pub(crate) faster: Vec<NodeId>,
 }
 
-/// Rises as long as more than three writes in four are slow.
+/// A score that rises by one for each slow write and falls by three for each fast one. So it grows
+/// as long as more than three writes in four are slow.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SlowScore(u8);
 
@@ -68,11 +73,13 @@ pub(crate) struct SlowHandover {
     pub(crate) score: SlowScore,
     /// The last time at which those were steadily slow.
     pub(crate) slow_at: Timestamp,
+    /// Whether `take_slow_disk_report` has returned this handover.
     pub(crate) is_reported: bool,
 }
 
 impl DiskRace {
-    /// The entries through `last` go to the disk and to the followers.
+    /// Begins to time the append of the entries through `last`, unless a write is being timed
+    /// already.
     #[inline]
     pub(crate) fn note_append(&mut self, now: Timestamp, last: LogIndex) {
         self.timed.get_or_insert(TimedWrite {
@@ -82,8 +89,8 @@ impl DiskRace {
         });
     }
 
-    /// The log is committed through `index`. `holders` lists the followers that have an entry, and
-    /// is rarely called.
+    /// Records that the log is committed through `index`. `holders` lists the followers that have a
+    /// given entry; it is a closure because it is rarely needed.
     #[inline]
     pub(crate) fn note_commit(
         &mut self,
@@ -112,6 +119,7 @@ impl DiskRace {
         }
     }
 
+    /// Classifies a completed write as slow or fast, and updates the streak.
     fn judge(&mut self, now: Timestamp, timed: TimedWrite) {
         let own = now.since(timed.began);
         let others = timed.committed.unwrap_or(now).since(timed.began);

@@ -9,7 +9,7 @@ use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::time::ClusterTime;
 
 /// The log in memory. It has the term, checksum and size of every entry that is not purged, which
-/// takes eight bytes for each, and the complete newest entries, up to a number of bytes.
+/// takes eight bytes per entry. It also caches the newest entries in full, up to a size limit.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LogView {
     /// The last purged entry. The log begins after it.
@@ -27,10 +27,11 @@ pub(crate) struct LogView {
     /// The first index in the last of `terms`; zero if there is none. Nearly every lookup is in
     /// that term.
     last_term_start: LogIndex,
-    /// Each entry after `base`.
+    /// The checksum and size of each entry after `base`.
     outlines: VecDeque<Outline>,
     /// The size of those entries.
     bytes: u64,
+    /// The cache of the newest entries, with their payloads.
     newest: Batches,
     /// The limit for the size of `newest`, in bytes. Entries that are not durable may exceed it.
     newest_bytes_max: usize,
@@ -185,8 +186,8 @@ impl LogView {
         self.newest.push(entries);
     }
 
-    /// Adds durable entries of the last entry's term at the end of a durable log, without their
-    /// content.
+    /// Adds entries by checksum and size only, without their payloads. They must have the term of
+    /// the last entry, and both they and the log must be durable.
     pub(crate) fn append_outlined(&mut self, entries: &[OutlinedEntry]) {
         let Some(last) = entries.last() else { return };
         let outlines = entries.iter().map(|entry| Outline {
@@ -198,7 +199,7 @@ impl LogView {
         self.last.id.index = self.last.id.index.plus(entries.len() as u64);
         self.last.checksum = last.checksum;
         self.durable = self.last.id.index;
-        // The entries in memory must reach the end of the log.
+        // The cache must end with the log's last entry or be empty, so clear it.
         self.newest = Batches::default();
     }
 

@@ -17,8 +17,8 @@ pub(crate) struct Memberships {
     in_force: InForce,
 }
 
-/// The newest membership, with the facts that every input needs of it. They are looked up only when
-/// it changes: on a host with many groups, each lookup would miss the cache several times.
+/// The newest membership, with the facts about it that every step needs. They are cached here,
+/// because on a host with many groups each lookup would cause several CPU cache misses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InForce {
     at: LogId,
@@ -41,7 +41,7 @@ impl Memberships {
         }
     }
 
-    /// The same history, as that of this node.
+    /// Sets the node whose log this is, so that its recorded incarnation can be cached.
     pub(crate) fn of_node(mut self, node: NodeId) -> Self {
         self.node = Some(node);
         self.note_change();
@@ -128,7 +128,7 @@ impl Memberships {
         self.in_force = InForce::of(self.history.last(), self.node);
     }
 
-    /// Checks that the facts are those of the newest membership.
+    /// Checks that the cached facts match the newest membership.
     pub(crate) fn check(&self, node: NodeId) {
         assert_eq!(self.in_force, InForce::of(self.history.last(), Some(node)));
     }

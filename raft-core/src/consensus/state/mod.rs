@@ -51,11 +51,12 @@ pub(crate) struct NodeState {
     /// The incarnation of this node. A node whose disk was wiped has another one.
     pub(crate) incarnation: Incarnation,
     pub(crate) group: GroupId,
-    /// The groups of a host share it until one of them changes it.
+    /// The settings. The groups of a host share one copy until a group changes its settings.
     pub(crate) config: Arc<Config>,
     /// The latest version of commands that this node's state machine knows.
     pub(crate) command_version: u16,
-    /// The version that each member has last announced, if a service remembers that (`admission`).
+    /// The command version that each member last announced, if the driver has supplied them
+    /// (`admission`).
     pub(crate) last_versions: Option<Arc<BTreeMap<NodeId, u16>>>,
 
     /// The current term and the vote. They are on disk before a message that depends on them is
@@ -66,7 +67,7 @@ pub(crate) struct NodeState {
     pub(crate) log: LogView,
     /// The memberships in the log (thesis §4.1).
     pub(crate) memberships: Memberships,
-    /// The last jump in the log, until it is applied (`jump`).
+    /// The log's pending jump to a much later index, from its append until it is applied (`jump`).
     pub(crate) jump: Option<Box<Jump>>,
     /// Writes that are not durable yet, and the messages that wait for them.
     pub(crate) pending: Pending,
@@ -88,11 +89,11 @@ pub(crate) struct NodeState {
     pub(crate) timers: Timers,
     /// The reason why the last known leader was lost.
     pub(crate) lost_leader: LostLeader,
-    /// The only node that this one may vote for, and the end of that promise, if the group reads by
-    /// lease.
+    /// With lease reads: the leader that this node has promised not to vote against, and when that
+    /// promise expires (`lease`).
     pub(crate) promise: Option<(NodeId, Timestamp)>,
-    /// Until this time a promise from before the start may bind this node, to a leader that it does
-    /// not know.
+    /// Until this time the node grants no vote, because it may have made a lease promise before it
+    /// restarted, and does not know to which leader.
     pub(crate) former_promise: Timestamp,
     /// The transfer of leadership that this node has begun, until it ends.
     pub(crate) transfer: Option<Transfer>,
@@ -106,8 +107,8 @@ pub(crate) struct NodeState {
     /// The reason why no leader was elected when this node last campaigned.
     pub(crate) obstacle: Option<Obstacle>,
 
-    /// The member that has data of the group, and the time at which it was last heard. `None` when
-    /// this node has data itself.
+    /// The last member that was heard to belong to a bootstrapped group, and when. Updated only
+    /// while this node has no data of such a group (`bootstrap`).
     pub(crate) group_heard: Option<(NodeId, Timestamp)>,
     /// Whether this node has let one election timeout pass since its start to hear members of an
     /// existing group.
@@ -119,9 +120,9 @@ pub(crate) struct NodeState {
     pub(crate) greeted_by: Vec<NodeId>,
     /// Whether an operator has told this node to bootstrap a group of one.
     pub(crate) may_bootstrap_alone: bool,
-    /// Set while this node may have to provide the group's first state (`first_state`).
+    /// This node's initial state, while it may have to append that as a leader (`first_state`).
     pub(crate) first_state: Option<Box<OwnFirstState>>,
-    /// The entry since which this node no longer belongs to the group, if it knows of one.
+    /// The entry that removed this node from the group, if the node knows of one (`removal`).
     pub(crate) removed: Option<LogId>,
     /// The incarnation of this node that has the vote in place of the current one, as it was last
     /// reported.
@@ -129,7 +130,7 @@ pub(crate) struct NodeState {
     /// The repair of corrupt or empty stores. `None` when the group counts this incarnation.
     pub(crate) repair: Option<Box<Repair>>,
 
-    /// `None` for a lone node.
+    /// What the host has told this replica. `None` if the node does not run in a host.
     pub(crate) hosting: Option<Hosting>,
 
     /// Whether the free space on the disk is below the reserve (`admission`).
@@ -138,28 +139,34 @@ pub(crate) struct NodeState {
     pub(crate) findings: Option<Box<Findings>>,
     /// The number of invalid messages that were dropped.
     pub(crate) dropped: u64,
-    /// The time at which this node last stepped down because its entries were lost (`lag`).
+    /// The time at which this node last stepped down because its entries did not reach the
+    /// followers (`lag`).
     pub(crate) undelivered_at: Unhashed<Option<Timestamp>>,
     /// The time at which the disk has last finished a write, or an fsync within one.
     pub(crate) persisted_at: Unhashed<Timestamp>,
-    /// The size of the committed proposals that the node has not measured yet, in bytes (`lag`).
+    /// The size in bytes of the proposals that have completed since the last call of
+    /// `take_delivered_bytes` (`lag`).
     pub(crate) delivered_bytes: Unhashed<usize>,
     /// Whether this node has stopped, because continuing would lose data.
     pub(crate) halted: bool,
 }
 
-/// The initial state that this node's own machine has computed (`first_state`).
+/// The initial state that this node's own state machine has computed (`first_state`).
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct OwnFirstState {
+    /// That state, encoded as a snapshot.
     pub(crate) snapshot: Bytes,
-    /// The latest entry with a part of a first state that is not the last part, or the origin.
+    /// The latest entry with a non-final part of an initial state, or `LogId::ORIGIN`. If the log
+    /// ends there, the initial state in it is incomplete.
     pub(crate) unfinished: LogId,
 }
 
 /// An entry after which the log continues at a much later index (`jump`).
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Jump {
+    /// The index of the jump entry.
     pub(crate) at: LogIndex,
+    /// The position after which the log continues.
     pub(crate) landing: ChainLink,
 }
 
@@ -201,13 +208,13 @@ pub(crate) struct Backlog {
     pub(crate) rounds: u32,
 }
 
-/// What this node itself knows about the soundness of its state, apart from the findings of a
-/// verification (`divergence`).
+/// What this node itself knows about the soundness of its state machine's data (its *state*), apart
+/// from the findings of a comparison with other members (`divergence`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Integrity {
     #[default]
     Intact,
-    /// A check has failed. It may fail on every member, so the state is still used.
+    /// An integrity check has failed. It may fail on every member, so the state is still used.
     InDoubt,
     /// The state machine lacks the state at the applied index. It gets no entries until it has
     /// restored a snapshot.
@@ -219,11 +226,11 @@ pub(crate) enum Integrity {
     /// it has restored a snapshot, or its database was adopted. That is not a fault: it counts as a
     /// backlog.
     New,
-    /// The state differs from that of other members, and gets no entries while it is replaced. That
-    /// counts as a backlog too.
+    /// The state differs from that of other members, and is being replaced. Meanwhile the state
+    /// machine gets no entries, which counts as a backlog too.
     Healing {
-        /// Whether a copy of it is durable. Only then may a snapshot from within the log replace
-        /// it.
+        /// Whether a copy of the diverged state has been saved durably. Only then may a snapshot
+        /// that ends within the log replace that state.
         has_copy: bool,
     },
 }
@@ -239,7 +246,8 @@ pub(crate) struct Compaction {
     /// The last entry of the stored snapshot before it. The node falls back to that one if the
     /// newest is corrupt.
     pub(crate) previous: Option<LogId>,
-    /// The last known end of a restore, or zero. No subscription replays a session table across it.
+    /// The last known index at which a backup replaced the state, or zero. No subscription rebuilds
+    /// a session table from entries across that index.
     pub(crate) restored_at: LogIndex,
     /// Whether subscriptions must begin at a snapshot, or at the start of the log, to replay a
     /// session table.
@@ -248,8 +256,8 @@ pub(crate) struct Compaction {
     pub(crate) is_taking: bool,
     /// The index through which the log can be purged as soon as no follower needs the entries.
     pub(crate) purge_through: LogIndex,
-    /// The applied index when an attempt to take a snapshot last failed. The entries up to it do
-    /// not ask for another attempt.
+    /// The applied index when a snapshot last failed. Entries up to it do not count towards the
+    /// threshold for the next attempt.
     pub(crate) failed_at: LogIndex,
     /// Until this time the node does not campaign, because its newest snapshot cannot be read and a
     /// new one is being taken.
@@ -269,7 +277,7 @@ pub(crate) struct Forwards {
     /// The messages whose commands the leader has appended, and that may not be committed yet, the
     /// oldest first (`lag`).
     pub(crate) placed: Unhashed<ShortQueue<PlacedForward>>,
-    /// The messages that were given up since the last answer (`lag`).
+    /// The messages that have timed out since the last answer (`lag`).
     pub(crate) unanswered: Unhashed<Option<Box<UnansweredForwards>>>,
     /// The last term that this node has led.
     pub(crate) led: Term,
@@ -290,12 +298,13 @@ pub(crate) struct SentForward {
     pub(crate) since: Timestamp,
     /// The time at which this node stops waiting for the answer.
     pub(crate) until: Timestamp,
-    /// The deadline instead of `until` once a later term has a leader: from then on the receiver
-    /// counts as silent.
+    /// An earlier deadline, which replaces `until` once a later term has a leader. It equals
+    /// `until` unless the connection broke or this node lost the receiver as its leader.
     pub(crate) silent_at: Timestamp,
 }
 
-/// Messages to the leader of `term` that were given up. On a slow link they are still on their way.
+/// A range of messages to the leader of `term` that timed out. On a slow link they may still be in
+/// flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnansweredForwards {
     pub(crate) term: Term,
@@ -327,8 +336,8 @@ pub(crate) struct Reads {
     pub(crate) next_request: ReadId,
     /// The number of waiting reads, in every stage.
     pub(crate) count: usize,
-    /// This node has applied everything that was committed at this time on any node. `None` until
-    /// that is known for some time.
+    /// This node has applied everything that the group had committed at this time. `None` until a
+    /// leader has confirmed a read.
     pub(crate) complete_as_of: Option<Timestamp>,
 }
 
@@ -436,16 +445,17 @@ pub(crate) struct Hosting {
     pub(crate) down: Vec<NodeId>,
     /// Whether a write of any group has waited for too long.
     pub(crate) is_disk_stalled: bool,
-    /// Whether this node takes over no leadership by a transfer.
+    /// Whether the host is being drained, so that this node declines leadership transfers.
     pub(crate) is_draining: bool,
-    /// Whether the host shuts down, so that a leadership would only cost the group a further
-    /// election.
+    /// Whether the host is shutting down. The node then does not campaign, because its leadership
+    /// would only cost the group another election.
     pub(crate) is_stopping: bool,
     /// How much longer a leader waits for replies, because messages queue up between the hosts.
     pub(crate) allowance: Duration,
     /// This group's share of the host's limit for proposals that are not applied, in bytes.
     pub(crate) unapplied_bytes_max: Option<usize>,
-    /// The host's log is full, so this group's log should be purged through this index.
+    /// The index through which this group's log should be purged, because the host's shared log is
+    /// full.
     pub(crate) purge_wanted: LogIndex,
 }
 
@@ -453,7 +463,7 @@ pub(crate) struct Hosting {
 pub(crate) type Replica = (NodeId, Incarnation);
 
 impl Jump {
-    /// `None` for any other entry.
+    /// The jump that `entry` orders. `None` if it is not a jump entry.
     pub(crate) fn of(entry: &Entry) -> Option<Self> {
         Some(Self {
             at: entry.index(),
@@ -485,7 +495,8 @@ impl NodeState {
         (self.hosting.as_ref()).is_some_and(|hosting| hosting.down.contains(&node))
     }
 
-    /// Whether the host's log is full, so that this group must purge its part.
+    /// Whether the host has asked this group to purge its log, because the shared log is full, and
+    /// the purge is not done yet.
     pub(crate) fn is_crowded(&self) -> bool {
         let purged = self.log.base().id.index;
         (self.hosting.as_ref()).is_some_and(|hosting| purged < hosting.purge_wanted)

@@ -233,7 +233,7 @@ impl Pending {
             append,
             repaired,
             epoch,
-            // The node writes it, when it stops.
+            // The core never stages this field. The node sets it when it stops.
             protective_stop: _,
         } = &self.draft;
         hard_state.is_some()

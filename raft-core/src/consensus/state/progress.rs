@@ -26,7 +26,7 @@ pub(crate) struct Progress {
     pub(crate) awaits_reply: bool,
     /// The way in which entries are sent.
     pub(crate) state: Replication,
-    /// The entries of the last probe that had any.
+    /// The last probe that carried entries.
     probed: Option<Sent>,
     /// The index through which the follower's log equals the leader's, durably. It never falls,
     /// unless the follower's disk loses entries.
@@ -40,12 +40,13 @@ pub(crate) struct Progress {
     /// The index through which the follower has compared its log with the leader's, according to
     /// its replies to heartbeats. The entries have arrived, but may not be on its disk yet.
     pub(crate) verified: LogIndex,
-    /// The commit index in the last commit notice to the follower.
+    /// The commit index in the last extra heartbeat that was sent to tell the follower of a commit.
     pub(crate) noticed: LogIndex,
     /// In a host: the first round of heartbeats that told the follower that the whole log is
-    /// committed, and the end of that log. A relayed heartbeat moves only the end.
+    /// committed, and the log's last index then. A relayed heartbeat updates only the index
+    /// (`relay`).
     pub(crate) informed: Option<(Round, LogIndex)>,
-    /// The number of regular heartbeats in a row that a host has made unnecessary (`idle`).
+    /// The number of consecutive regular heartbeats that were skipped as unnecessary (`idle`).
     pub(crate) heartbeats_withheld: u8,
     /// The latest version of commands that the follower's state machine knows, according to its
     /// last reply to a heartbeat. `None` before the first reply.
@@ -53,7 +54,7 @@ pub(crate) struct Progress {
     /// Whether the follower has a backlog, according to its last reply to a heartbeat (`backlog`).
     /// `None` before the first reply, and if it may have restarted or got a snapshot since.
     pub(crate) has_backlog: Unhashed<Option<bool>>,
-    /// The time at which entries last proved to have arrived at the follower.
+    /// The last time at which more entries were known to have arrived at the follower.
     pub(crate) last_progress: Timestamp,
     /// The time at which the follower was last asked how many of the entries in flight have
     /// arrived. `None` if more entries have arrived since.
@@ -77,11 +78,11 @@ pub(crate) struct Progress {
     pub(crate) removed_at: Option<Timestamp>,
 }
 
-/// The losses of entries on their way to a follower, without an arrival between them.
+/// Consecutive losses of entries on the network, with no arrival at the follower between them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Losses {
     pub(crate) first_at: Option<Timestamp>,
-    /// Whether the latest one came a stall timeout after the first.
+    /// Whether the losses have continued for at least the stall timeout.
     pub(crate) are_lasting: bool,
 }
 
@@ -186,7 +187,7 @@ impl Progress {
     }
 
     /// Whether `round` is later than all rounds that a former incarnation of the follower has
-    /// answered.
+    /// answered, so that the incarnation may already have been gone when the round began.
     pub(crate) fn was_away_at(&self, round: Round) -> bool {
         round > self.incarnation_round
     }
@@ -260,9 +261,9 @@ impl Progress {
             Replication::Probe { .. } if self.matched < self.next.previous() => {}
             Replication::Probe { .. } => {
                 let mut in_flight = InFlight::default();
-                // The reply to a probe without entries acknowledges exactly the entry that was
-                // asked about. If more is acknowledged, that is about earlier messages, and the
-                // entries of the last probe are on their way.
+                // The reply to a probe without entries acknowledges exactly the entry that it asked
+                // about. A higher acknowledgement answers an earlier message. The entries of the
+                // last probe are then still in flight, so track them instead of resending them.
                 if let Some(probe) = self.probed.take()
                     && probe.last > self.matched
                     && self.matched > probed_after
@@ -421,7 +422,8 @@ impl InFlight {
         self.messages.push_back(sent);
     }
 
-    /// Acknowledgements are cumulative.
+    /// Removes all appends through `matched` from the window, because acknowledgements are
+    /// cumulative.
     fn free_through(&mut self, matched: LogIndex) {
         while let Some(sent) = self.messages.pop_front_if(|sent| sent.last <= matched) {
             self.bytes -= sent.bytes;

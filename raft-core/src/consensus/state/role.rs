@@ -37,7 +37,8 @@ pub(crate) struct Follower {
     pub(crate) verified: LogIndex,
     /// The index through which this node has acknowledged the log, according to the last heartbeat.
     pub(crate) acknowledged: LogIndex,
-    /// Whether an append since that heartbeat did not fit this part of the log (`lost_entries`).
+    /// Whether this node has rejected an append since that heartbeat, because it lacked an entry
+    /// that it had acknowledged (`lost_entries`).
     pub(crate) has_rejected_acknowledged: bool,
     /// Whether the last append was ignored, because a bootstrap is not committed yet (`bootstrap`).
     pub(crate) awaits_bootstrap: bool,
@@ -65,10 +66,10 @@ pub(crate) struct VoteTally {
     pub(crate) ordered_by: Option<NodeId>,
     /// For a candidate: the start of its election.
     pub(crate) began: Unhashed<Timestamp>,
-    /// For a pre-candidate: its undecided election in the current term, which votes from slow disks
-    /// may still win.
+    /// For a pre-candidate: the votes of its earlier, undecided election in the current term. Late
+    /// votes from voters with slow disks may still win that election.
     pub(crate) candidacy: Option<Box<VoteTally>>,
-    /// For a pre-candidate: whether it lets a rival go first, which has asked at the same time.
+    /// For a pre-candidate: whether it lets a rival pre-candidate go first, to avoid a split vote.
     pub(crate) yields: bool,
 }
 
@@ -87,7 +88,8 @@ pub(crate) struct Leader {
     pub(crate) delegated: Vec<NodeId>,
     /// The snapshots that the leader is sending.
     pub(crate) snapshots: SnapshotAttempts,
-    /// The last entry that each new replica should get in a snapshot (`replay_floor`).
+    /// For each new replica, the last entry that it should receive in a snapshot and not apply
+    /// itself (`replay_floor`).
     pub(crate) replay_floors: BTreeMap<(NodeId, Incarnation), LogIndex>,
     /// The last round of heartbeats that has begun.
     pub(crate) round: Round,
@@ -115,7 +117,8 @@ pub(crate) struct Leader {
     pub(crate) sent_rounds: VecDeque<(Round, Timestamp)>,
     /// The progress of nodes that are to get a vote.
     pub(crate) catching_up: BTreeMap<NodeId, CatchUp>,
-    /// The time of the election, or of the last step or progress of a change of membership.
+    /// The start of the timeout for a membership change: the time of the election, or of the
+    /// change's last step or progress.
     pub(crate) change_waits_since: Timestamp,
     /// The peers whose last reply to a heartbeat reported a full disk.
     pub(crate) full_disks: Vec<NodeId>,
@@ -127,8 +130,8 @@ pub(crate) struct Leader {
     pub(crate) commit_notices: BTreeMap<NodeId, LogIndex>,
     /// The comparison of this node's disk with those of the followers (`slow_disk`).
     pub(crate) disk_race: DiskRace,
-    /// The time that a write may wait in spite of `disk_stall_timeout`, because the quorum is slow
-    /// (`slow_disk`).
+    /// A longer stall timeout that overrides `disk_stall_timeout`, because the whole quorum has
+    /// slow disks. Zero if there is none (`slow_disk`).
     pub(crate) stall_allowance: Unhashed<Duration>,
     /// The search for a voter that is preferred as leader.
     pub(crate) preferred: PreferredLeader,
@@ -141,8 +144,8 @@ pub(crate) struct Leader {
     /// Whether the leader has tried to transfer its leadership because the change in progress
     /// removes its vote. It tries only once, so that the change does not wait indefinitely.
     pub(crate) has_tried_transfer: bool,
-    /// Whether the caller of the last change has accepted that the group may lose its only state
-    /// (`departure`).
+    /// Whether the caller of the last change has accepted that it may remove the only copy of the
+    /// state machine's data (`departure`).
     pub(crate) accepts_loss: bool,
     /// Whether the change that removes this leader's vote is committed. The leader then steps down
     /// at the end of the step.
@@ -177,11 +180,11 @@ pub(crate) struct UnconfirmedReads {
 /// A leader's choice of the peers that confirm reads (`read_quorum`).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ReadQuorum {
-    /// The number of rounds that reads have needed since the choice began again. It stops where
-    /// reads count as frequent.
+    /// The number of rounds that reads have needed since the last round to all peers. It saturates
+    /// at the number from which reads count as frequent.
     pub(crate) rounds: u32,
-    /// The voters that have made a majority with the leader first. `None` while all peers are
-    /// asked.
+    /// The voters that answered first and, with the leader, formed a majority. `None` while all
+    /// peers are asked.
     pub(crate) chosen: Option<Vec<NodeId>>,
 }
 

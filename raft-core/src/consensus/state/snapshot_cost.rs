@@ -2,25 +2,27 @@
 //! rewritten for every few entries (thesis §5.1.2).
 //!
 //! The cost of the next snapshot is the size of the last one that this node has written to purge
-//! its log. A stored or a received snapshot, or a backup, tells nothing about that, because the
-//! state machine may purge with placeholders.
+//! its log. A snapshot found at startup, a received one or a backup says nothing about that cost. A
+//! durable state machine may purge with a *placeholder*, a snapshot that records only its log
+//! position.
 
 use std::hash::{Hash, Hasher};
 
 use crate::config::{Config, Threshold};
 use crate::id::NodeId;
 
-/// A commit takes at least one sector of the log, however small its entries are.
+/// The least space that one durable write takes in the log, however small its entries are.
 const SECTOR_BYTES: u64 = 4 << 10;
 
 /// The cost of the next snapshot. Safety does not depend on it, so the model check ignores it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotCost {
-    /// Zero if unknown.
+    /// The expected size of the next snapshot, in bytes. Zero if unknown.
     bytes: u64,
-    /// The number of commits to the log since the last snapshot.
+    /// The number of durable writes (fsyncs, not Raft commits) since the last snapshot.
     commits: u32,
-    /// Whether the snapshot in progress is taken to purge the log.
+    /// Whether the snapshot in progress is taken to purge the log, so that its size becomes the new
+    /// estimate.
     is_measuring: bool,
     pub(crate) room: DiskRoom,
 }
@@ -32,7 +34,8 @@ pub(crate) struct DiskRoom {
     pub(crate) free_bytes: Option<u64>,
     /// Whether the state machine keeps its state on disk.
     pub(crate) is_on_disk: bool,
-    /// Whether it has made a placeholder or a checkpoint, which take no space.
+    /// Whether the state machine's snapshots are placeholders or checkpoints, which take no extra
+    /// space.
     pub(crate) copies_nothing: bool,
     /// Whether the newest snapshot was taken to purge the log, so that the next one would not be
     /// smaller.
@@ -41,7 +44,7 @@ pub(crate) struct DiskRoom {
     pub(crate) is_being_made: bool,
     /// The number of snapshots that have failed in a row.
     pub(crate) failures: u8,
-    /// Whether the snapshot timer runs to repeat the last of those.
+    /// Whether the snapshot timer is set to retry the last failed snapshot.
     pub(crate) awaits_retry: bool,
 }
 
@@ -59,7 +62,7 @@ impl SnapshotCost {
     pub(crate) fn is_due(&self, config: &Config, id: NodeId, entries: u64, bytes: u64) -> bool {
         let reaches = |amount, threshold| match threshold {
             Threshold::Auto { minimum } => {
-                // The first comparison spares most calls the rest.
+                // The first comparison is only a cheap shortcut: the second one implies it.
                 amount >= minimum / 2
                     && amount >= part_of(id, minimum)
                     && self.is_covered(id, bytes)
@@ -70,6 +73,7 @@ impl SnapshotCost {
         reaches(entries, config.entries_threshold()) || reaches(bytes, config.bytes_threshold())
     }
 
+    /// Whether enough was logged since the last snapshot to justify the cost of the next one.
     fn is_covered(&self, id: NodeId, bytes: u64) -> bool {
         let logged = bytes.max(u64::from(self.commits) * SECTOR_BYTES);
         logged >= part_of(id, self.bytes)
@@ -92,7 +96,7 @@ impl SnapshotCost {
         }
     }
 
-    /// Lets the thresholds alone decide about the next snapshot.
+    /// Forgets the cost estimate, so that the thresholds alone decide about the next snapshot.
     pub(crate) fn forget(&mut self) {
         *self = Self {
             room: self.room,
@@ -101,8 +105,9 @@ impl SnapshotCost {
     }
 }
 
-/// Between 60 and 100 % of `amount`. Members with consecutive ids wait for different parts, so a
-/// quorum rarely writes and checks snapshots at the same time (rule 312).
+/// Between 60 and 100 % of `amount`, depending on `id`. This staggers the thresholds of members
+/// with consecutive IDs, so that a quorum rarely writes and checks snapshots at the same time
+/// (rule 312).
 fn part_of(id: NodeId, amount: u64) -> u64 {
     amount - amount / 10 * (4 - id.get() % 5)
 }

@@ -24,12 +24,12 @@ pub(crate) enum Timer {
     ReadQuorum,
     /// Proposals that were forwarded to the leader are given up.
     Forwards,
-    /// Applied entries should be in a snapshot.
+    /// A snapshot is due: `snapshot_interval` has passed, or space must be freed.
     Snapshot,
 }
 
 const COUNT: usize = Timer::Snapshot as usize + 1;
-/// The deadline of a timer that does not run. With options, the table would not fit into a cache
+/// The deadline of a timer that is not running. With `Option`, the table would not fit into a cache
 /// line.
 const STOPPED: Timestamp = Timestamp::from_nanos(u64::MAX);
 const LATEST: Timestamp = Timestamp::from_nanos(u64::MAX - 1);
