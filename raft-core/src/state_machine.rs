@@ -346,9 +346,10 @@ pub struct CommandVersions {
     of: Option<Arc<VersionOf>>,
     /// The kind of the machine whose versions these are. Empty until a node has asked the machine.
     kind: String,
-    /// Reads the shapes of the commands and of the responses. `None` if they are bytes.
+    /// Describes the serde structure (*shape*) of the command type and of the response type, so
+    /// that incompatible changes can be detected. `None` if they are plain bytes.
     pub(crate) shapes: Option<fn() -> [TypeReader; 2]>,
-    /// `None` unless the machine wants its commands stamped.
+    /// `None` unless the machine needs values such as the date added to its commands (`stamp`).
     pub(crate) stamping: Option<Arc<stamp::Stamping>>,
 }
 
@@ -447,9 +448,10 @@ impl fmt::Debug for RestoreCheck {
     }
 }
 
-/// The kind of a machine with this type name: the crate and the name of each type in it. Modules
-/// are left out because code moves, and the types of this crate and the standard library because
-/// wrappers are added, and compilers print them differently.
+/// The default backup kind of a machine with this type name: the crate and the name of each type in
+/// it. Module paths are left out, because code moves between modules. Types of this crate and of
+/// the standard library are left out too, because such wrappers get added later, and compilers
+/// print them differently.
 pub(crate) fn default_kind(type_name: &str) -> String {
     const IGNORED: [&str; 5] = ["", "raft_core", "std", "core", "alloc"];
     let is_in_path = |char: char| char.is_alphanumeric() || "_:{}#".contains(char);

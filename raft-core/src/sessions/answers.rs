@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use super::Sequence;
 use super::reply::Answer;
 
-/// The responses, sorted by sequence number. They come and go nearly in that order, so a ring
-/// buffer holds them without an allocation for each. The window bounds the cost of one that comes
-/// out of order.
+/// The responses, sorted by sequence number. They are added and removed nearly in that order, so a
+/// ring buffer holds them without an allocation for each. Inserting one out of order shifts at most
+/// `window_max` others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Answers(VecDeque<(Sequence, Answer)>);
 
@@ -54,7 +54,8 @@ impl Answers {
         }
     }
 
-    /// The position of the answer, or else that at which it belongs.
+    /// As `binary_search`: `Ok` with the answer's position, or `Err` with the position at which to
+    /// insert it.
     fn position(&self, sequence: Sequence) -> Result<usize, usize> {
         match self.0.back() {
             Some((last, _)) if *last < sequence => Err(self.len()),

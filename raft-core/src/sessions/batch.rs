@@ -24,9 +24,10 @@ pub(super) struct Batch {
     pub(super) commands: Vec<Committed>,
     /// The session commands that are being applied, with their positions in `commands`.
     pending: BTreeMap<(SessionId, Sequence), usize>,
+    /// One reply for each command that was taken, in order.
     replies: Vec<PendingReply>,
-    /// The responses to the named requests since the last usage query in this batch, with their
-    /// deadlines.
+    /// The responses to the named requests since the last *usage query* (a request for the size of
+    /// the tables) in this batch, with their deadlines.
     uncounted: Vec<(ClusterTime, KeptResponse)>,
     /// The responses to earlier named requests in this batch that had not expired at that query.
     counted: BTreeSet<(ClusterTime, KeptResponse)>,
@@ -35,27 +36,30 @@ pub(super) struct Batch {
 /// The reply to a command, as far as it is known before the machine has applied the batch.
 #[derive(Debug)]
 enum PendingReply {
+    /// The table has answered, so the machine does not get the command.
     Ready(Reply),
-    /// The response at this position, to a command of a session.
+    /// The machine's response at this position, for a command of a session or a named request.
     Response(usize),
-    /// The response at this position, to a plain command.
+    /// The machine's response at this position, for a command without a session.
     Plain(usize),
-    /// The command is already in this batch. Its reply must not depend on where batches end.
+    /// A retry of an earlier command in this batch. It gets the response as the table keeps it, so
+    /// that the reply is the same as if the retry were in a later batch.
     Repeated(KeptResponse),
-    /// The reply to a usage query: the size of the tables, and the responses of this batch that it
-    /// does not count yet.
+    /// The reply to a usage query: the size of the tables, and the responses of this batch that
+    /// this size does not include yet.
     Usage(SessionUsage, Unsettled),
 }
 
-/// Refers to a response of this batch by its position, with the limit up to which the table keeps
-/// it.
+/// A response of this batch by its position `of`, with the size limit above which the table does
+/// not keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct KeptResponse {
     of: usize,
     response_bytes_max: u32,
 }
 
-/// The responses of this batch that have entered and left the table since the last usage query.
+/// The responses of this batch whose named requests were added or have expired since the last usage
+/// query. Their sizes are known only after the machine has applied the batch.
 #[derive(Debug, Default)]
 struct Unsettled {
     added: Vec<KeptResponse>,
@@ -172,7 +176,7 @@ impl Batch {
         self.replies.into_iter().map(reply).collect()
     }
 
-    /// A named request, which creates its entry or finds the entry of its first copy.
+    /// Handles a named request: creates its table entry, or finds the entry of its first attempt.
     fn once(
         &mut self,
         table: &mut Table,
@@ -202,8 +206,8 @@ impl Batch {
         pending
     }
 
-    /// The size of the tables. The responses of this batch are not in them yet, and are added
-    /// later.
+    /// Answers a usage query. The responses of this batch are not in the tables yet, so `replies`
+    /// adds their sizes later.
     fn usage(&mut self, table: &Table, now: ClusterTime) -> PendingReply {
         let mut unsettled = Unsettled::default();
         for (deadline, kept) in self.uncounted.drain(..) {
@@ -219,6 +223,7 @@ impl Batch {
         PendingReply::Usage(table.usage(), unsettled)
     }
 
+    /// Queues the command for the machine, unless this batch already has a command with this `key`.
     fn apply_once(
         &mut self,
         key: (SessionId, Sequence),

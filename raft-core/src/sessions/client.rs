@@ -119,7 +119,8 @@ impl<P: Proposer> SessionClient<P> {
     }
 }
 
-/// Proposes the payloads of an exchange until a reply settles it.
+/// Proposes the payloads of an exchange, with backoff after failures, until a reply ends the
+/// exchange or `within` has passed.
 pub(super) async fn ask<P: Proposer>(
     proposer: &P,
     mut exchange: Exchange,
@@ -146,7 +147,9 @@ pub(super) async fn ask<P: Proposer>(
         exchange.note_failure(cause.outcome());
 
         let is_over = proposer.is_gone() || !cause.is_retryable();
-        // A forwarded attempt that the deadline cuts short would make the outcome unknown.
+        // If the command is rejected until a member is upgraded, give up one pause earlier. A last
+        // attempt that is forwarded and then cut short by the deadline would make the outcome
+        // unknown.
         let needed = if cause.is_held_back() {
             2 * pause
         } else {

@@ -26,6 +26,7 @@ pub struct Exchange {
     outcome: Outcome,
     /// The table limit to send: the request is admitted if the tables have fewer entries than this.
     limit: u32,
+    /// Whether `limit` was recomputed from the actual size of the tables.
     has_raised_limit: bool,
 }
 
@@ -40,6 +41,7 @@ pub enum Progress {
     Retry,
 }
 
+/// What the exchange is meant to achieve.
 #[derive(Debug)]
 enum Goal {
     Plain,
@@ -57,10 +59,12 @@ struct NamedRequest {
     /// All attempts have the same deadline, so none is applied after the group has forgotten an
     /// earlier one.
     until: ClusterTime,
-    /// The origins to look up if the name is in use, in this order.
+    /// If the name is in use for different command bytes: the request hashes to look up, in this
+    /// order (`origin.rs`).
     origins: [Option<Origin>; 2],
 }
 
+/// The kind of payload to propose next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Request,
@@ -225,8 +229,8 @@ impl Exchange {
                     true => Progress::Retry,
                 }
             }
-            // An earlier attempt may have been applied, or may still be, so "not applied" could be
-            // wrong.
+            // An earlier attempt may have been applied, or may still be. `TooManySessions` would
+            // claim that the command was not applied, so keep retrying.
             None if self.outcome == Outcome::Unknown => Progress::Retry,
             None => Progress::Done(Err(SessionError::TooManySessions)),
         }

@@ -56,7 +56,8 @@ pub struct InvalidLimits(pub &'static str);
 
 /// The memory that one named request takes in its table and the indexes, without its response.
 pub(super) const NAMED_BYTES: u64 = 200;
-/// The number of named requests is limited in steps of this size.
+/// The limit on the number of named requests is rounded to steps of this size, because its low byte
+/// carries a flag (`request.rs`).
 pub(super) const LIMIT_STEP: u32 = 256;
 const WINDOW_LIMIT: u32 = 4_096;
 const RESPONSE_BYTES_LIMIT: u32 = 1 << 20;

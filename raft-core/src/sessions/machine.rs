@@ -41,8 +41,8 @@ pub struct Sessions<M> {
     table: Table,
     meter: SessionMeter,
     storage: TableStorage<M>,
-    /// The last entry that this replica has applied. A database that is further ahead has a second
-    /// writer.
+    /// The last entry that this replica has applied. If the database is further ahead, a second
+    /// replica is writing to it.
     left_at: Option<LogId>,
 }
 
@@ -51,9 +51,12 @@ pub struct Sessions<M> {
 /// [`DurableSessions`].
 struct TableStorage<M> {
     is_on_disk: bool,
+    /// Which replica owns the machine's database. `None` if the machine always begins empty.
     ownership: Option<Arc<Ownership>>,
+    /// Whether the group replicates the initial state of its first leader.
     stores_first_state: bool,
-    /// `None` for a machine in memory, which gets no stamps.
+    /// Passes the next batch's stamps to the machine: values such as the date, which the proposer
+    /// has fixed. `None` for a machine in memory, which gets no stamps.
     set_stamps: Option<fn(&mut M, Stamps)>,
     apply: Apply<M>,
     restore: Restore<M>,
@@ -106,6 +109,8 @@ impl<M: StateMachine> Sessions<M> {
         self.meter.clone()
     }
 
+    /// Filters the batch through the session table, and applies the new commands in one call of the
+    /// machine.
     fn apply_together(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         let Some(through) = batch.last().map(|committed| committed.id) else {
             return Ok(Vec::new());
@@ -123,8 +128,8 @@ impl<M: StateMachine> Sessions<M> {
         Ok(taken.replies(&responses))
     }
 
-    /// Fails if the database has advanced without this replica. If the database's records name no
-    /// owner, that is the only sign of a second replica that writes to it.
+    /// Fails if the database has advanced without this replica. If the library's records in the
+    /// database name no owner, that is the only sign that a second replica writes to it.
     fn check_sole_writer(&self) -> Result<(), StateMachineError> {
         if self.storage.ownership.is_none() {
             return Ok(());

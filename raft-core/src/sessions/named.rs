@@ -28,14 +28,15 @@ pub(super) struct NamedTable {
     uncompared: usize,
 }
 
-/// Named requests in the order of the log. A clone shares each chunk until one side changes it.
+/// Named requests in log order, in copy-on-write chunks. A clone shares each chunk until one side
+/// changes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NamedRequests(BTreeMap<u64, Arc<VecDeque<Named>>>);
 
 /// One named request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Named {
-    /// The entry that applied the command.
+    /// The index of the log entry that applied the command.
     pub(super) id: SessionId,
     pub(super) name: u128,
     pub(super) fingerprint: Fingerprint,
@@ -48,8 +49,9 @@ pub(super) struct Named {
     pub(super) answer: Option<Answer>,
 }
 
-/// The length and CRC of a command. It only selects the reply to a repetition, and never decides
-/// whether a command is applied, so replicas that do not know it keep the same state.
+/// The length and CRC of a command. A fingerprint only selects the reply to a retry, and never
+/// decides whether a command is applied. So replicas of a build without fingerprints keep the same
+/// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint(pub(super) u64);
 
@@ -108,7 +110,8 @@ impl NamedTable {
         };
         self.bytes -= named.bytes();
         named.answer = Some(match Answer::of(response, named.response_bytes_max) {
-            // Copied, because a slice would hold more memory than is counted.
+            // Copy the response, because a slice could pin a larger buffer than the table accounts
+            // for.
             Answer::Response(response) => Answer::Response(Bytes::copy_from_slice(&response)),
             Answer::TooLarge => Answer::TooLarge,
         });
@@ -168,7 +171,7 @@ impl Fingerprint {
 
     pub(super) fn of(command: &[u8]) -> Self {
         let length = (command.len() as u64) << 32;
-        // The top bit keeps it apart from `UNKNOWN`.
+        // The top bit distinguishes a real fingerprint from `UNKNOWN`.
         Self(1 << 63 | length | u64::from(crc32c::crc32c(command)))
     }
 

@@ -34,8 +34,9 @@ pub(crate) async fn execute_at_node(
     let outcome = Outcome::NeverApplied;
     if let Some(now) = node.estimated_time() {
         match attempt(now).await {
-            // The estimate was too early. A new deadline is safe only if no attempt can have been
-            // applied, because the group has forgotten the name by now.
+            // The estimate was too early, so the deadline had already passed. Retrying with a new
+            // deadline is safe only if no attempt can have been applied, because the group has
+            // forgotten the name by now.
             Err(SessionError::Expired { outcome: found }) if found == outcome => {}
             executed => return executed,
         }
@@ -81,5 +82,5 @@ pub async fn read_time(
     }
 }
 
-/// A much longer time would overflow an `Instant`.
+/// The upper limit of a caller's timeout. A much longer one would overflow an `Instant`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);

@@ -6,9 +6,9 @@
 //! file knows the encoding:
 //!
 //! - A named request stores its origin as the microseconds within the last second of its deadline.
-//! - After `NameReused`, the client sends a *lookup*: the same request with the deadline zero, and
-//!   with the origin in place of its limit. No replica applies a request after its deadline. If the
-//!   origins match, the reply is the first response. Otherwise it is `Expired`.
+//! - After `NameReused`, the client sends a *lookup*: the same request with a deadline of zero, and
+//!   with the origin in the field `sessions_max`. No replica applies a request after its deadline.
+//!   If the origins match, the reply is the first response. Otherwise it is `Expired`.
 
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ impl Origin {
         (once.until == ClusterTime::ZERO).then_some(Self(origin))
     }
 
-    /// The first deadline from `earliest` on that stores this origin. It is less than a second
-    /// later.
+    /// The first deadline from `earliest` on that encodes this origin. It is less than a second
+    /// after `earliest`.
     pub(super) fn deadline(self, earliest: ClusterTime) -> ClusterTime {
         let delay = (ORIGINS + self.0 - Self::of_deadline(earliest).0) % ORIGINS;
         earliest.plus(Duration::from_micros(delay.into()))

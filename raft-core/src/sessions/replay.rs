@@ -21,8 +21,9 @@ use crate::state_machine::{Committed, Replay};
 pub(super) fn begin(last: LogIndex, snapshot: &mut dyn Read) -> Result<Box<dyn Replay>, String> {
     let (mut table, rest) = saved::read_snapshot(snapshot).map_err(|error| error.to_string())?;
     if rest.table_bytes == 0 {
-        // A table has a checksum of its own. Only that of the whole snapshot proves that there is
-        // none.
+        // Read to the end, to verify the snapshot's checksum. A table has a checksum of its own,
+        // but only the whole snapshot's checksum proves that a missing table is not due to
+        // corruption.
         io::copy(snapshot, &mut io::sink()).map_err(|error| error.to_string())?;
     }
     table.end_after(last);

@@ -36,7 +36,8 @@ pub(super) enum Answer {
 }
 
 impl Answer {
-    /// The part of `response` that is kept under this limit.
+    /// The answer to keep for `response`: the response itself, or `TooLarge` if it exceeds
+    /// `bytes_max`.
     pub(super) fn of(response: &Bytes, bytes_max: u32) -> Self {
         match u32::try_from(response.len()) {
             Ok(length) if length <= bytes_max => Self::Response(response.clone()),

@@ -145,8 +145,9 @@ const HEADER_BYTES_MAX: usize = MAGIC.len() + 2 + 32;
 /// The session ID of a usage query: a keepalive for it changes nothing, and is answered with the
 /// size of the tables. No log reaches this index, so no real session has it.
 pub(super) const USAGE: SessionId = SessionId::new(LogIndex::new(0xfe75_7361_6765_3f9d));
-/// The low byte of `sessions_max` that asks to [compare commands](Once::compares_commands). No
-/// round number ends with it.
+/// The value of the low byte of `sessions_max` that asks to [compare
+/// commands](Once::compares_commands). No round number has this low byte, so an ordinary limit does
+/// not ask by accident.
 const COMPARES: u32 = 0xa7;
 
 impl Request {
@@ -167,8 +168,8 @@ impl Request {
         self.encode_with(command)
     }
 
-    /// As [`Request::encode`], with `command` in place of its own. That saves sharing the command's
-    /// memory.
+    /// As [`Request::encode`], with `command` in place of the request's own. That avoids cloning
+    /// the command's `Bytes`, which may allocate.
     pub(super) fn encode_with(&self, command: &[u8]) -> Bytes {
         let mut header = [0; HEADER_BYTES_MAX];
         let mut rest = &mut header[..];
@@ -209,7 +210,8 @@ impl Request {
         match Envelope::decode(bytes) {
             Envelope::Bare(_) => Self::decode_bare(bytes),
             Envelope::Stamped { payload, .. } => Self::decode_bare(&bytes.slice_ref(payload)),
-            // This changes no session, because none has the index zero.
+            // A preparation has no command. Treat it as a no-op: a keepalive for session zero,
+            // which never exists.
             Envelope::Preparation(_) => Ok(Self::KeepAlive(SessionId::new(LogIndex::ZERO))),
         }
     }
@@ -228,19 +230,21 @@ impl Request {
         Ok(Self::decode_fields(*kind, fields, bytes).unwrap_or_else(plain))
     }
 
-    /// Decodes a command from an entry of format 1. Its prefix is too short to tell it from a
-    /// machine's own command in any later entry. The fields are the same.
+    /// Decodes a command from an entry of format 1. The session prefix of that format is too short
+    /// to be distinguished from a machine's own command, so it is recognised only in such entries.
+    /// The fields are the same as in the current format.
     pub(super) fn decode_first_format(bytes: Bytes) -> Self {
         let [FIRST_MAGIC, 1, kind @ OPEN..=PLAIN, 0, fields @ ..] = bytes.as_ref() else {
             return Self::Plain(bytes);
         };
-        // A malformed request had no effect, and neither has this one: no session has the index
-        // zero.
+        // A malformed request had no effect in format 1. So turn it into a no-op: a keepalive for
+        // session zero, which never exists.
         let nothing = Self::KeepAlive(SessionId::new(LogIndex::ZERO));
         Self::decode_fields(*kind, fields, &bytes).unwrap_or(nothing)
     }
 
-    /// `fields` is the end of `whole`.
+    /// Decodes the fields of a request. `None` if they are malformed. `fields` must be a suffix of
+    /// `whole`, whose memory the command shares.
     fn decode_fields(kind: u8, mut fields: &[u8], whole: &Bytes) -> Option<Self> {
         let request = match kind {
             OPEN => {

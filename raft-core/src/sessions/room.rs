@@ -1,12 +1,12 @@
 //! Limits sessions and named requests separately, so that a flood of one cannot lock out the other.
 //!
-//! Replicas admit a session or a named request by one rule: both tables together hold fewer entries
-//! than the number in the request. Stored entries replay by that rule, so it must not change. The
-//! client chooses the number:
+//! Replicas admit a session or a named request by one rule: both tables together must hold fewer
+//! entries than the *limit* in the request. Old log entries are replayed by that rule, so it must
+//! not change. Instead, the client chooses the limit:
 //!
-//! 1. The first attempt uses a number that is safe without knowing the tables.
+//! 1. The first attempt uses a limit that is safe without knowing the size of the tables.
 //! 2. If that is rejected, the client asks for the [usage](super::request::USAGE) of the tables. If
-//!    its own table has room, it repeats the request with a number that leaves the other table out.
+//!    its own table has room, it repeats the request with a limit that leaves the other table out.
 
 use super::limits::{NAMED_BYTES, NamedLimits};
 use super::request::Once;
@@ -20,17 +20,17 @@ pub(super) enum TableLimit {
     Named(NamedLimits),
 }
 
-/// The number of named requests that may arrive between the two steps without taking a session's
-/// place.
+/// Extra room in a session's limit, for named requests that arrive between the usage query and the
+/// second attempt. Without it they could take the session's place.
 const HEADROOM: u64 = 4_096;
 
 impl TableLimit {
-    /// The number for the first attempt.
+    /// The limit to send with the first attempt.
     pub(super) fn first_limit(self) -> u32 {
         self.limit(SessionUsage::default()).unwrap_or(1)
     }
 
-    /// The number for tables of this size. `None` if the request's own table is full.
+    /// The limit to send if the tables have this size. `None` if the request's own table is full.
     pub(super) fn limit(self, usage: SessionUsage) -> Option<u32> {
         let named = usage.named_requests;
         match self {

@@ -36,15 +36,17 @@ use crate::time::ClusterTime;
 
 const MAGIC: &[u8; 8] = &[0xfd, 0x02, 0xa7, 0xe9, 0xa3, 0xc6, 0xdc, 0xc3];
 const VERSION: u32 = 2;
-/// The magic and the version of version 1. That magic alone could begin a machine's own text.
+/// The magic and the version number of version 1. Both must match, because that magic alone is
+/// plain text, with which a machine's own snapshot could begin.
 const FIRST_HEAD: &[u8; HEAD_BYTES] = b"sessions\x01\0\0\0";
 const HEAD_BYTES: usize = MAGIC.len() + 4;
 const TOO_LARGE: u32 = u32::MAX;
 
 /// The bytes after the table in a snapshot: those of the machine.
 pub(super) struct MachinePart {
+    /// The size of the table before this part. Zero if the snapshot has no table.
     pub(super) table_bytes: u64,
-    /// The first of these bytes, which were read already.
+    /// The first bytes of this part, which were consumed while looking for a table.
     first: Vec<u8>,
 }
 
@@ -75,8 +77,9 @@ pub(super) fn read_snapshot(
     Ok((table, MachinePart { table_bytes, first }))
 }
 
-/// Reads the table at the start of a backup, and returns the bytes that replace what was read: a
-/// table with only the named requests. Their names do not depend on the log.
+/// Drops the sessions from a different group's backup, because their IDs are indexes of that
+/// group's log. Reads the table at the start of the backup, and returns the bytes that replace what
+/// was read: a table with only the named requests, whose names do not depend on the log.
 pub(super) fn without_client_sessions(from: &mut dyn Read) -> Result<Vec<u8>, StateMachineError> {
     let (table, mut own) = read_snapshot(from)?;
     if own.table_bytes > 0 {
@@ -88,7 +91,7 @@ pub(super) fn without_client_sessions(from: &mut dyn Read) -> Result<Vec<u8>, St
 }
 
 impl MachinePart {
-    /// The description of the machine's own bytes.
+    /// The snapshot's metadata, with the size of the machine's own bytes.
     pub(super) fn meta(&self, whole: &SnapshotMeta) -> SnapshotMeta {
         SnapshotMeta {
             size: whole.size.saturating_sub(self.table_bytes),
@@ -217,7 +220,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
     for _ in 0..count {
         let length = u32::from_le_bytes(array(&mut from)?);
         let mut record = Vec::new();
-        // Memory is allocated for bytes that were read, not for those that were announced.
+        // Allocate only as bytes arrive, because a corrupt length could be huge.
         let read = (&mut from)
             .take(u64::from(length))
             .read_to_end(&mut record)?;

@@ -1,5 +1,6 @@
 //! Splits a batch so that the machine gets uniform stamps: in each part, all entries have the same
-//! kind of [`Envelope`] and come from the same program.
+//! kind of [`Envelope`] and come from the same program. `state_machine/stamp.rs` explains stamps
+//! and preparations.
 
 use std::collections::BTreeMap;
 

@@ -33,7 +33,8 @@ pub(super) struct Table {
     sessions: BTreeMap<SessionId, Session>,
     deadlines: BTreeSet<(ClusterTime, SessionId)>,
     named: NamedTable,
-    /// The sessions that differ from the records of a durable machine.
+    /// The entries that have changed since the last `take_changed`, whose records a durable machine
+    /// must rewrite.
     changed: BTreeSet<SessionId>,
 }
 
@@ -57,7 +58,8 @@ pub(super) struct Session {
     pub(super) limits: SessionLimits,
     /// The time at which the session ends.
     pub(super) deadline: ClusterTime,
-    /// The client knows the outcome of every command below this number.
+    /// The client knows the outcome of every command below this number. It is the `floor` in the
+    /// module's diagram.
     pub(super) acknowledged_below: Sequence,
     pub(super) answers: Answers,
 }
@@ -89,9 +91,9 @@ impl Session {
 }
 
 impl FrozenTable {
-    /// Adds what decides whether a command is applied. Responses are left out, because equal ones
-    /// may be encoded differently, as a `HashMap` is. So are fingerprints, which old stored
-    /// requests lack.
+    /// Adds to a state digest everything that decides whether a command is applied. Responses are
+    /// left out, because equal ones may be encoded differently, as a `HashMap` is. So are the
+    /// commands' fingerprints, which requests stored by old builds lack.
     pub(super) fn add_to(&self, hasher: &mut StateHasher<'_>) -> Result<(), StateMachineError> {
         for (id, session) in &self.sessions {
             let id = id.index().get().to_le_bytes();
@@ -125,8 +127,9 @@ impl Table {
         has_room
     }
 
-    /// The entry of a named request. The first copy of the request in the log creates it under
-    /// `id`; later ones find it, and so does a lookup with the same [`Origin`].
+    /// Finds or creates the table entry of a named request, and returns its ID. The request's first
+    /// attempt in the log creates the entry under `id`. Retries find it, and so does a lookup with
+    /// the same [`Origin`].
     ///
     /// # Errors
     /// The reply if it is too late for the request, if its name is in use for a different command,
@@ -175,14 +178,16 @@ impl Table {
         Ok(id)
     }
 
-    /// Counts both tables, because stored entries replay by this rule. Clients choose the limit
-    /// accordingly (`room.rs`).
+    /// Whether sessions and named requests together are fewer than `entries_max`. This rule must
+    /// not change, because old log entries are replayed by it. Clients choose the limit accordingly
+    /// (`room.rs`).
     fn has_room(&self, entries_max: u32) -> bool {
         self.len() < usize::try_from(entries_max).unwrap_or(usize::MAX)
     }
 
-    /// Inserts an entry that was saved. Returns false if its id or its name is taken: a deadline
-    /// without an entry would never expire.
+    /// Inserts an entry that was loaded from a snapshot or a database. Returns false if its ID or
+    /// its name is taken, because a duplicate would leave a stale deadline that could never be
+    /// removed.
     #[must_use]
     pub(super) fn insert_saved(&mut self, id: SessionId, saved: Saved) -> bool {
         if self.sessions.contains_key(&id) || self.named.get(id).is_some() {
@@ -212,8 +217,8 @@ impl Table {
         true
     }
 
-    /// Ends the entries with an index after `last`. They come from a backup of a different log, and
-    /// this log may still use their indexes as IDs.
+    /// Removes the entries whose ID is an index after `last`. They come from a backup of a
+    /// different log, and this log may still assign those indexes as IDs.
     pub(super) fn end_after(&mut self, last: LogIndex) {
         let first = SessionId::new(last.next());
         for (id, session) in self.sessions.split_off(&first) {

@@ -30,6 +30,7 @@ pub struct Window {
 struct Slots {
     /// The sequence number of the first slot.
     first_sequence: u64,
+    /// For each slot in use, whether its command is settled.
     is_settled: VecDeque<bool>,
     slots_max: usize,
     /// The callers that wait for a slot. Each is sent its sequence number when it gets one.
@@ -43,9 +44,10 @@ pub struct Ticket {
     window: Arc<Window>,
     sequence: u64,
     is_settled: bool,
-    /// The caller's position in the queue if it had to wait, until it has its answer. If it gives
-    /// up after leaving the queue, the queue is told. Otherwise overload could go unnoticed: every
-    /// caller might get a slot just before its deadline, and none would time out in the queue.
+    /// The caller's place in the queue if it had to wait, until the command is answered. If the
+    /// caller gives up after it has got its slot, the queue is told. Otherwise overload could go
+    /// unnoticed: every caller might get a slot just before its deadline, and none would time out
+    /// in the queue.
     waited: Option<QueueTicket>,
 }
 
@@ -53,6 +55,7 @@ pub struct Ticket {
 struct Waiter<'a> {
     window: &'a Window,
     place: QueueTicket,
+    /// Receives the sequence number when the caller gets a slot.
     turn: oneshot::Receiver<u64>,
 }
 
@@ -120,7 +123,7 @@ impl Window {
             && let Some(sequence) = slots.take()
             && let Some(tell) = slots.waiting.serve(place)
         {
-            // It cannot fail, because a waiter leaves the line before it drops its receiver.
+            // Cannot fail, because a waiter leaves the queue before it drops its receiver.
             let _ = tell.send(sequence);
         }
     }
@@ -151,7 +154,8 @@ impl Slots {
         Some(sequence)
     }
 
-    /// The slot is free again only when all earlier commands are settled too.
+    /// Marks a command as settled. Its slot is freed only when all earlier commands are settled
+    /// too.
     fn settle(&mut self, sequence: u64) {
         let position = usize::try_from(sequence - self.first_sequence).ok();
         let place = position.and_then(|position| self.is_settled.get_mut(position));

@@ -22,28 +22,31 @@ pub(crate) type ConvertBackup = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sy
 pub(crate) type RewriteImport =
     Arc<dyn Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync>;
 
-/// The default describes a machine without any such layer.
+/// The facts and hooks of this crate's wrappers. The default describes a machine without any
+/// wrapper.
 #[derive(Clone)]
 pub(crate) struct Capabilities {
     /// Whether the machine is known to keep its state on disk, even while it has applied nothing.
     pub(crate) is_on_disk: bool,
-    /// Set if the machine's database may have data from before its replica.
+    /// Which replica owns the machine's database. Set if that database may have data from before
+    /// its replica was created.
     pub(crate) ownership: Option<Arc<Ownership>>,
     /// Whether the log stores the initial state of the first leader, because the machine computes
     /// its own at each start.
     pub(crate) stores_first_state: bool,
-    /// Set if the machine has sessions.
+    /// Begins to filter retried commands out of a subscription. Set if the machine has sessions.
     pub(crate) replay: Option<BeginReplay>,
-    /// Set if the machine has sessions.
+    /// Reads the size of the session tables. Set if the machine has sessions.
     pub(crate) session_meter: Option<SessionMeter>,
-    /// Reads the first bytes of a backup from a different log, and returns those that take their
-    /// place.
+    /// Reads the first bytes of a different group's backup, and returns the bytes that replace
+    /// them. Sessions use it to drop that group's sessions.
     pub(crate) rewrite_head: fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>,
     /// Set if the machine rewrites backups before they are stored.
     pub(crate) convert_backup: Option<ConvertBackup>,
     /// Set if the machine rewrites imports before they are stored.
     pub(crate) rewrite_import: Option<RewriteImport>,
-    /// The machine's `upgrade_first_format`, for a wrapper that is older than that method.
+    /// The inner machine's `upgrade_first_format`, for a user's wrapper that was written before
+    /// that method existed and so does not forward it.
     pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
 }
 

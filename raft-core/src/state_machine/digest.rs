@@ -91,7 +91,8 @@ impl DigestView {
         let mut hasher = StateHasher { sum: 0, stopping };
         (self.add_records)(&mut hasher)?;
 
-        // The machine may have ignored the error of a record.
+        // The machine may have ignored an error from `add`, which would leave the digest
+        // incomplete.
         hasher.check_running()?;
         Ok(hasher.sum)
     }

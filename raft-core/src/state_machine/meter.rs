@@ -30,8 +30,8 @@ pub struct SessionMeter(Arc<Mutex<MeterReading>>);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MeterReading {
     pub(crate) usage: SessionUsage,
-    /// Whether a named request lacks the fingerprint of its command, as those of the first format
-    /// do.
+    /// Whether some named request was stored without the length and CRC of its command, as those of
+    /// the first format are. A reuse of its name for a different command then goes undetected.
     pub(crate) has_uncompared_names: bool,
 }
 

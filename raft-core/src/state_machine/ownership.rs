@@ -31,24 +31,25 @@ pub(crate) struct Owner {
     pub(crate) group: GroupId,
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// Tells two clusters of one name apart. `None` until the replica has applied the group's
-    /// bootstrap.
+    /// The group's bootstrap ID, which distinguishes two clusters of the same name. `None` until
+    /// the replica has applied the group's bootstrap entry.
     pub(crate) founding: Option<FoundingId>,
 }
 
-/// What is known about the origin of a database without records. Members send it, so add variants
-/// only at the end.
+/// What is known about the origin of a database that lacks the library's records. Members send this
+/// value to each other, so add variants only at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Standing {
-    /// It may be older than its replica.
+    /// The database may be older than its replica.
     #[default]
     Unknown,
     /// The replica's directory has no data. So the database is new, unless the machine keeps it
     /// elsewhere.
     Blank,
-    /// It began with its replica, and has not changed since.
+    /// The database was created with its replica, and has not changed since.
     New,
-    /// The operator has chosen it, by naming this node as the only initial voter.
+    /// The operator has chosen this database as the group's initial state, by naming this node as
+    /// the only initial voter.
     Named,
 }
 
@@ -56,10 +57,11 @@ pub(crate) enum Standing {
 #[derive(Debug)]
 pub(crate) struct Binding {
     pub(crate) replica: Identity,
-    /// Whether its stores began empty.
+    /// Whether the replica's stores began empty.
     pub(crate) began_empty: bool,
     pub(crate) is_hosted: bool,
-    /// Whether the operator has changed its initial membership, so that it is the only voter.
+    /// Whether the operator has changed the initial membership so that this replica is the only
+    /// voter.
     pub(crate) is_named_alone: bool,
     /// The directory of its stores, if they have one.
     pub(crate) data_directory: Option<PathBuf>,
@@ -67,7 +69,8 @@ pub(crate) struct Binding {
 
 #[derive(Debug, Default)]
 struct OwnershipFacts {
-    /// Whether the records name their owner. Records that were created in format 1 do not.
+    /// Whether the owner is stored in the library's records. It is not if they were created in
+    /// format 1.
     is_stored: bool,
     /// The owner that the records named when they were read.
     found: Option<Owner>,
@@ -75,9 +78,10 @@ struct OwnershipFacts {
     found_at: LogId,
     /// The owner for the next transaction.
     current: Option<Owner>,
-    /// Whether the database is that of an earlier replica, and so counts as having no state.
+    /// Whether the database was left behind by an earlier replica of this node and group, and so
+    /// counts as having no state.
     is_left_over: bool,
-    /// Never [`Standing::Named`].
+    /// The origin of the database. Never [`Standing::Named`], which `is_named_alone` records.
     standing: Standing,
     is_named_alone: bool,
     group: GroupId,
@@ -102,7 +106,7 @@ impl Ownership {
         }))
     }
 
-    /// Records what a service knows about the database that it has just opened.
+    /// Records the data directory and the origin of a database that a service has just opened.
     pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
         let mut facts = self.0.lock();
         facts.data_directory = Some(data_directory);
@@ -145,8 +149,8 @@ impl Ownership {
         self.0.lock().current
     }
 
-    /// Whether the database is that of an earlier replica of this node and group. Its position then
-    /// means nothing.
+    /// Whether the database was left behind by an earlier replica of this node and group. Its
+    /// stored applied index is then meaningless.
     pub(crate) fn is_left_over(&self) -> bool {
         self.0.lock().is_left_over
     }
@@ -190,7 +194,8 @@ impl Ownership {
         Ok(())
     }
 
-    /// Fails if the database may not become the first state of its group.
+    /// Fails if the database may not become its group's initial state, because an earlier replica
+    /// has left it behind.
     pub(crate) fn check_adoption(&self) -> Result<(), StateMachineError> {
         let facts = self.0.lock();
         match facts.found.filter(|_| facts.is_left_over) {
@@ -219,8 +224,8 @@ impl Ownership {
         }
     }
 
-    /// Keeps a copy of the machine's database if that lacks the group's records. A snapshot at
-    /// `replaced_at` is about to replace it. Blocks.
+    /// Saves a copy of the machine's database, unless the database holds this group's state. Called
+    /// before a snapshot that ends at `replaced_at` replaces the database. Blocks.
     pub(crate) fn keep_copy(
         &self,
         machine: &mut dyn StateMachine,
@@ -228,8 +233,8 @@ impl Ownership {
     ) -> Result<(), StateMachineError> {
         let has_position = machine.last_applied().is_some();
         let facts = self.0.lock();
-        // An earlier replica that has applied no command has only rows from before the group, which
-        // it may never have sent.
+        // If an earlier replica applied no command, its database has only rows from before the
+        // group existed. It may never have sent them to other members, so they need a copy.
         let is_of_group = has_position || (facts.is_left_over && facts.found_at.index > BOOTSTRAP);
         let Some(data_directory) = facts.data_directory.clone().filter(|_| !is_of_group) else {
             return Ok(());
@@ -248,6 +253,7 @@ impl Ownership {
 }
 
 impl Owner {
+    /// Whether both name the same cluster, group and node, whatever their incarnations.
     fn has_place_of(self, other: Self) -> bool {
         (self.cluster, self.group, self.node) == (other.cluster, other.group, other.node)
     }
@@ -267,6 +273,7 @@ impl fmt::Display for Owner {
     }
 }
 
+/// The error for a database that belongs to `found`, and not to `own`.
 fn stranger(found: Owner, own: Owner) -> StateMachineError {
     let found = match found.has_place_of(own) {
         true => format!("a different process that runs as {found}"),

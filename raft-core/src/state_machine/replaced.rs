@@ -1,10 +1,10 @@
-//! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule
-//! 409).
+//! Saves a copy of a user's database before a snapshot replaces it, if the database lacks the
+//! library's records for its group (rule 409).
 //!
 //! Such a database is usually empty, or an old copy of the group's data. But it may have the only
-//! copy of some rows, and neither its size nor anything else tells that. So its copy stays until an
-//! operator deletes it. The exception is a database that was created with its replica: its copies
-//! are deleted with the replica (rule 446).
+//! copy of some rows, and neither its size nor anything else reveals that. So the saved copy stays
+//! until an operator deletes it. The exception is a database that was created with its replica: its
+//! copies are deleted with the replica (rule 446).
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -47,7 +47,8 @@ impl DatabaseCopy {
         view: SnapshotView,
         replaced_at: LogIndex,
     ) -> Result<(), StateMachineError> {
-        // A machine may decline until it has its first rows, and must still be able to join.
+        // A machine may decline snapshots until it has its first rows, and must still be able to
+        // join its group.
         let group = self.group;
         let is_declined = matches!(view.body(), Body::Declined(_));
         if (self.is_new || self.is_blank) && is_declined {
@@ -94,8 +95,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// A copy is named by its content. So a node that keeps failing after the copy does not fill
-    /// its disk. Returns its path and its size.
+    /// Writes the copy, and returns its path and size. The file is named by a hash of its content,
+    /// so a node that keeps failing after this step does not fill its disk with duplicates.
     fn write(
         &self,
         view: SnapshotView,
@@ -111,7 +112,7 @@ impl DatabaseCopy {
         });
         let written = view.write(&mut out).and_then(|()| Ok(out.flush()?));
         if let Err(error) = written {
-            // The next attempt overwrites a file that stays.
+            // If the removal fails, the next attempt overwrites the file.
             let _ = fs::remove_file(&aside);
             return Err(error);
         }
@@ -145,7 +146,8 @@ pub fn remove_copies_of_new_database(
     }
 }
 
-/// Each group has a folder of its own, so that a deletion need not list the copies of all.
+/// The folder for copies of databases that were created with their replica. Each group has its own,
+/// so that deleting one group's copies need not list those of all groups.
 fn folder_of_new(data_directory: &Path, group: GroupId) -> PathBuf {
     let name = format!("g{}.new", group.get());
     data_directory.join(FOLDER).join(name)

@@ -2,9 +2,9 @@
 //! to a command as a *stamp*, and every replica uses those. A *preparation* is an entry without a
 //! command that the machine needs first, such as a schema migration.
 //!
-//! A stamp surrounds the whole payload. So sessions, subscriptions and shapes see the command
-//! without it, and the repetitions of a command may have different stamps. The header continues the
-//! kinds of `sessions/request.rs`:
+//! A stamp wraps the whole payload. So sessions, subscriptions and the checks of command types see
+//! the command without it, and retries of a command may have different stamps. The header has the
+//! same layout as those in `sessions/request.rs`, with two further kinds:
 //!
 //! ```text
 //! stamped:      | magic (8) | 2 | 7 | length of the stamp (4, little endian) | stamp | payload |
@@ -108,7 +108,8 @@ pub(crate) struct Stamping {
     pub(crate) stamper: Arc<dyn Stamper>,
     /// Held while preparations are proposed, so that concurrent commands do not repeat them.
     pub(crate) turn: tokio::sync::Mutex<()>,
-    /// When a stamp was first rejected because a member had not reported its version.
+    /// When a stamped command was first rejected because a member had not reported its command
+    /// version.
     pub(crate) silent_since: OnceLock<Timestamp>,
 }
 
@@ -145,7 +146,7 @@ impl<'a> Envelope<'a> {
         match self {
             Self::Bare(payload) => Bytes::copy_from_slice(payload),
             Self::Stamped { stamp, payload } => {
-                // The node rejects an entry that is this large.
+                // The length saturates only for an entry so large that the node rejects it anyway.
                 let length = u32::try_from(stamp.len()).unwrap_or(u32::MAX).to_le_bytes();
                 [MAGIC.as_slice(), &STAMPED, &length, stamp, payload]
                     .concat()
@@ -181,7 +182,8 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// A truncated envelope counts as bare. Sessions then reject it for its unknown kind.
+    /// Decodes the outermost layer. A truncated envelope counts as bare, and the session layer then
+    /// rejects it for its unknown kind.
     #[inline]
     pub(crate) fn decode(bytes: &'a [u8]) -> Self {
         Self::unwrap_layer(bytes).unwrap_or(Self::Bare(bytes))

@@ -156,7 +156,8 @@ impl SnapshotView {
         self
     }
 
-    /// The same placeholder, for an entry in the middle of a restore whose parts are being spooled.
+    /// Marks a placeholder as lying in the middle of a backup's restore. `spooled` describes the
+    /// chunks of the backup that the node has saved outside the log so far.
     pub(crate) fn within(mut self, spooled: Spooled) -> Self {
         self.body = Body::Placeholder(Some(spooled));
         self

@@ -248,6 +248,7 @@ pub struct Batch<'a, M: DurableStateMachine> {
     /// The same commands, still encoded.
     entries: &'a [Committed],
     stamps: Stamps,
+    /// Takes the encoded responses, and returns the records to write.
     finish: &'a mut dyn FnMut(Vec<Bytes>) -> Result<Records, StateMachineError>,
 }
 
@@ -258,17 +259,18 @@ pub struct Durable<M> {
     machine: M,
     stored: StoredKeys,
     applied: Option<LogId>,
-    /// `None` if the machine begins empty.
+    /// Which replica owns the database. `None` if the machine always begins empty.
     ownership: Option<Arc<Ownership>>,
     /// The stamps of the next batch.
     stamps: Stamps,
-    /// The owner in the records is checked before each use of the database, until this many more
-    /// batches of commands are applied.
+    /// The number of further command batches during which the stored owner is checked before each
+    /// use of the database.
     checked_batches: u8,
 }
 
-/// Replicas that opened one empty database may all write their first records at the same moment, so
-/// one check is not enough. A replica that opens it later finds its owner at the start.
+/// The number of command batches during which the owner of a new database is checked. Replicas that
+/// opened the same empty database may all write their first records at the same moment, so one
+/// check is not enough. A replica that opens the database later sees its owner at startup.
 const CHECKED_BATCHES: u8 = 4;
 
 impl<M: DurableStateMachine> Batch<'_, M> {
@@ -375,8 +377,8 @@ impl<M: DurableStateMachine> Durable<M> {
         ownership.check_stored(owner_in(&records)?)
     }
 
-    /// Deletes all records, so that the next start does not take the database for a state of the
-    /// group.
+    /// Deletes all of the library's records, so that the next start does not mistake the database's
+    /// content for the group's state.
     fn disown_state(&mut self) -> Result<(), StateMachineError> {
         self.applied = None;
         let batch = Batch {
@@ -442,7 +444,8 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         let restored = self.machine.restore(meta, &mut from, records);
         restored.map_err(StateMachineError::new)?;
         if let Err(ignored) = from.check() {
-            // The machine has committed a part of the state, with the position of the whole.
+            // The machine has ignored a read error. So it has committed only a part of the state,
+            // together with the applied index of the whole snapshot.
             self.disown_state()?;
             return Err(ignored.into());
         }

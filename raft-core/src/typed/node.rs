@@ -174,8 +174,8 @@ impl TypedError {
                 | CodecError::MisreadCommand
                 | CodecError::ChangedCommand { .. },
             ) => Outcome::NeverApplied,
-            // There was a response, so the command was applied. But the caller cannot read the
-            // response, and so does not know it.
+            // There was a response, so the command was applied. But the caller cannot read that
+            // response, so the command's result is unknown.
             Self::Codec(_) | Self::UnencodableResponse => Outcome::Unknown,
             Self::Propose(error) => error.outcome(),
             Self::Session(error) => error.outcome(),

@@ -11,8 +11,8 @@ use crate::codec;
 use crate::replica::api::error::panic_message;
 use crate::state_machine::Committed;
 
-/// Calls `apply`, which applies the command of type `C` in `committed`. A panic continues with the
-/// longer message.
+/// Calls `apply`, which applies the command of type `C` in `committed`. If it panics, resumes the
+/// panic with a message that also names the entry and the command's variant.
 pub(super) fn naming_command<C: Serialize + DeserializeOwned, T>(
     committed: &Committed,
     apply: impl FnOnce() -> T,
@@ -37,8 +37,8 @@ pub(super) async fn naming_async_command<C: Serialize + DeserializeOwned, T>(
     poll_fn(|context| naming_command::<C, _>(committed, || applying.as_mut().poll(context))).await
 }
 
-/// Decodes the command again, because `apply` has consumed it. Its values may be secret, and are
-/// left out.
+/// The name of the command's variant. Decodes the command again, because `apply` has consumed it.
+/// The command's values are left out, because they may be secret.
 #[cold]
 fn variant_of<C: Serialize + DeserializeOwned>(command: &[u8]) -> Option<String> {
     let command: C = codec::decode_large("command", command).ok()?;

@@ -25,8 +25,8 @@ use crate::state_machine::ownership::Owner;
 #[must_use = "write the records in the same transaction as the state"]
 pub struct Records(Vec<(u64, Option<Vec<u8>>)>);
 
-/// The keys of the stored sessions. The position holds their number, so that a start notices if a
-/// machine has not written or not deleted one. Otherwise that replica would answer retries
+/// The keys of the stored sessions. Record 0 holds their count, so that the node notices at startup
+/// if a machine has failed to write or delete one. Otherwise that replica would answer retries
 /// differently from the others.
 #[derive(Debug, Default)]
 pub(super) struct StoredKeys(BTreeSet<u64>);

@@ -13,8 +13,8 @@ use crate::id::LogId;
 /// random, so no earlier response equals it.
 pub(super) const UNENCODABLE: &[u8] = b"\xf7\x5c\xb1\x0e\x93\xd4\x6a\xe8unencodable response";
 
-/// The command in `entry` is applied, so neither a limit nor an error may stop the replica: every
-/// member would stop.
+/// Encodes the response to the command in `entry`, or returns `UNENCODABLE`. The command is already
+/// applied, so neither a size limit nor an error may stop the replica: every member would stop.
 #[inline]
 pub(super) fn encode_response<T: Serialize + DeserializeOwned>(
     entry: LogId,

@@ -56,7 +56,8 @@ impl<M> Async<M> {
         }
     }
 
-    /// Makes a plain call, in which the machine may ask for `Handle::current`.
+    /// Calls a synchronous method of the machine within the runtime's context, so that it may use
+    /// `Handle::current`.
     pub(super) fn call<T>(&self, call: impl FnOnce(&M) -> T) -> T {
         let _entered = self.driver.runtime.enter();
         call(self.machine())
@@ -77,7 +78,8 @@ impl<M> Async<M> {
 
 impl<M> Drop for Async<M> {
     fn drop(&mut self) {
-        // A pooled connection spawns a task when it is dropped.
+        // Drop the machine within the runtime's context, because a pooled connection, for example,
+        // spawns a task when it is dropped.
         let _entered = self.driver.runtime.enter();
         self.machine = None;
     }

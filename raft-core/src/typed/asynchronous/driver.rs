@@ -49,7 +49,8 @@ pub fn block_on<T>(
 pub(super) struct Driver {
     pub(super) runtime: Handle,
     watch: Arc<EndWatch>,
-    /// A task that only the end of the runtime, or of this driver, ends.
+    /// A task that never completes. It is dropped only when the runtime shuts down, or when this
+    /// driver aborts it.
     sentinel: AbortHandle,
 }
 
@@ -72,7 +73,8 @@ struct ProbingWaker {
 /// `dismiss`.
 struct Witness(Option<Arc<SetOnce<()>>>);
 
-/// Bounds the tasks in the queue of a single-threaded runtime that nobody drives.
+/// The limit on probes that have not run yet. Otherwise they would pile up in a single-threaded
+/// runtime that no thread is driving.
 const PROBES_MAX: usize = 1_024;
 
 impl Driver {
@@ -94,8 +96,8 @@ impl Driver {
         }
     }
 
-    /// A result or a panic that the end of the runtime may have caused is replaced by an error,
-    /// because no other replica has it.
+    /// Runs `future` to completion. A result or a panic that the runtime's shutdown may have caused
+    /// is replaced by an error, because other replicas would not get the same result.
     pub(super) fn block_on<T>(
         &self,
         future: impl Future<Output = T>,
@@ -125,7 +127,7 @@ impl Driver {
         let mut has_waited = false;
 
         poll_fn(|context| {
-            // The thread may also wake for no reason, and then no probe was sent.
+            // Poll the future only after a real wake-up. After a spurious one, no probe was sent.
             let is_woken = signal.is_woken.swap(false, Ordering::AcqRel);
             if self.watch.has_ended() {
                 return Poll::Ready(None);
@@ -133,8 +135,8 @@ impl Driver {
             if is_woken
                 && let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker))
             {
-                // A probe from here wakes one of the runtime's threads, which a machine that never
-                // waits should not pay for.
+                // Probe only if the future has waited. A probe from here wakes one of the runtime's
+                // threads, and a machine that never waits should not pay for that.
                 let has_ended = self.watch.has_ended() || (has_waited && self.watch.probe());
                 return Poll::Ready((!has_ended).then_some(output));
             }
@@ -151,7 +153,8 @@ impl EndWatch {
         self.end.initialized()
     }
 
-    /// Returns whether the runtime has begun to end. From then on it drops each new task at once.
+    /// Spawns a probe, and returns whether the runtime has begun to shut down. From then on the
+    /// runtime drops each new task at once.
     fn probe(&self) -> bool {
         if Arc::strong_count(&self.end) < PROBES_MAX {
             let witness = Witness(Some(Arc::clone(&self.end)));

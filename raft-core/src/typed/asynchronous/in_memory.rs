@@ -198,7 +198,8 @@ impl<M: AsyncStateMachine> TypedStateMachine for Async<M> {
     }
 
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {
-        // After the end of the runtime, the next command or snapshot fails too, and stops the node.
+        // Ignore the error: after the runtime's shutdown, the next command or snapshot fails too,
+        // and stops the node.
         let _ = self.run_mut(async |machine| machine.membership_changed(at, membership).await);
     }
 
