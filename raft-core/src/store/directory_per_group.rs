@@ -80,8 +80,8 @@ impl DirectoryPerGroup {
 
         for folder in [CATALOG, GROUPS].map(|name| root.join(name)) {
             create_directory(&folder)?;
-            // A killed process may have left names that are not durable yet, and the host relies on
-            // them from now on.
+            // A killed process may have left directory entries that are not durable yet, and the
+            // host relies on them from now on.
             sync_directory(&folder)?;
         }
         sync_directory(&root)?;
@@ -110,7 +110,8 @@ impl DirectoryPerGroup {
         self.root.join(folder).join(group.get().to_string())
     }
 
-    /// The groups that have an item in `folder`. A crash may leave other names.
+    /// The groups that have an entry in `folder`. Other names, which a crash may leave, are
+    /// ignored.
     fn groups_in(&self, folder: &str) -> Result<Vec<GroupId>, StoreError> {
         let names = names(&self.root.join(folder))?;
         let id = |name: &String| name.parse().ok().filter(|id: &u64| id.to_string() == *name);
@@ -171,7 +172,7 @@ impl HostStore for DirectoryPerGroup {
         sync_directory(&self.root.join(GROUPS))
     }
 
-    /// Every call was durable when it returned.
+    /// Does nothing, because every earlier call was durable when it returned.
     fn commit(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -189,8 +190,8 @@ impl fmt::Debug for DirectoryPerGroup {
     }
 }
 
-/// The log of one group. The host's commit does not reach it, so it must fsync where a shared log
-/// would only stage.
+/// The log of one group. `HostStore::commit` does not fsync it, so its `stage` must fsync at once,
+/// whereas a shared log would defer that to the commit.
 struct OwnLog(Box<dyn LogStore>);
 
 #[warn(
@@ -265,7 +266,8 @@ pub fn replace_corrupt_records(
     Ok(corruptions)
 }
 
-/// Covers the id, so that the record of a different group is noticed.
+/// The checksum of a catalog record. It covers the group's ID, so that a different group's record
+/// is detected.
 fn checksum(group: GroupId, record: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&group.get().to_le_bytes()), record).to_le_bytes()
 }

@@ -179,7 +179,7 @@ pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     #[cfg(target_os = "linux")]
     let lost = {
         use rustix::io::Errno;
-        // ext4 and XFS report their own checksums and structures by the last two.
+        // ext4 and XFS report failed checksums and corrupt structures as `EBADMSG` and `EUCLEAN`.
         [Errno::IO, Errno::BADMSG, Errno::UCLEAN].map(Errno::raw_os_error)
     };
     #[cfg(all(unix, not(target_os = "linux")))]

@@ -28,7 +28,7 @@ pub struct ReadOnlyStores {
     snapshots: Arc<dyn SnapshotStore>,
     /// Keeps the store open for the reader.
     _owner: Option<Box<dyn LogStore>>,
-    /// Dropped after everything else.
+    /// The values passed to `keeping`. They are dropped after everything else.
     kept: Vec<Box<dyn Any + Send>>,
 }
 

@@ -63,9 +63,11 @@ pub struct Rebuild<'a> {
 /// The content of the marker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Marker {
+    /// The record with which the new database begins.
     former: FormerIncarnations,
     /// The directory for the corrupt data.
     aside: String,
+    /// Whether all corrupt files have been moved to `aside`.
     is_moved: bool,
 }
 
@@ -122,7 +124,7 @@ impl<'a> Rebuild<'a> {
                 self.announce(former_incarnations(records(), reason)?)
             }
             Ok(false) => self.announce(FormerIncarnations::new(None, None, reason)),
-            // The record in the marker is lost with it.
+            // The marker itself is corrupt, so the former incarnations in it are unknown.
             Err(error) if error.is_damage() => {
                 self.announce(FormerIncarnations::new(None, None, reason))
             }
@@ -134,6 +136,7 @@ impl<'a> Rebuild<'a> {
         Ok(self.marker()?.is_some())
     }
 
+    /// Publishes the marker, which begins the rebuild.
     fn announce(&self, former: FormerIncarnations) -> Result<(), StoreError> {
         let aside = name_for_damaged(self.directory)?;
         self.publish_marker(&Marker {
@@ -184,7 +187,7 @@ impl<'a> Rebuild<'a> {
         Ok(true)
     }
 
-    /// Moves the next corrupt file away.
+    /// Moves the next corrupt file aside. Returns whether there was one.
     fn move_something(&self, marker: &Marker) -> Result<bool, StoreError> {
         let aside = self.path(&marker.aside);
         create_directory(&aside)?;
@@ -288,7 +291,8 @@ pub fn former_incarnations(
     };
     let record = |key: StableKey| records.get(key.name());
 
-    // The node runs on other stores, or not on these yet, so no incarnation has ended.
+    // Do not rebuild stores that a migration has retired or not yet completed. The node runs on
+    // other stores, so no incarnation has ended.
     let relocation = record(StableKey::MigrationMarker);
     if let Some(Ok(relocation)) = relocation.map(|bytes| MigrationMarker::from_record(bytes)) {
         relocation.permit()?;
@@ -325,8 +329,8 @@ pub fn move_unsound_snapshots(
 }
 
 impl FileSnapshotStore {
-    /// The snapshots that the new stores must not contain: corrupt ones, those from before the
-    /// group recorded any incarnation, and all of them if the owner is unknown.
+    /// The snapshots that the new stores must not contain: corrupt ones, those whose membership
+    /// records no incarnations, and all of them unless the stores' owner `is_known`.
     fn unsound(&self, is_known: bool) -> Result<Vec<PathBuf>, StoreError> {
         let mut unsound = self.corrupt_files()?;
         for meta in self.list()? {

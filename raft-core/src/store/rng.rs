@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 
 /// A number that cannot be guessed or repeated.
 pub(crate) fn entropy() -> u64 {
-    // The standard library seeds every such state from the system's random numbers.
+    // The standard library seeds each `RandomState` from the system's random numbers.
     let mut hasher = RandomState::new().build_hasher();
     hasher.write_u8(0);
     hasher.finish()

@@ -125,7 +125,7 @@ impl StableRecord for FormerIncarnations {
     const VERSION: u8 = 2;
 }
 
-/// The place in errors: a stable store need not have a file.
+/// The `place` in errors. It is a fixed text, because a stable store need not have a file.
 const PLACE: &str = "stable store";
 const PREFIX_BYTES: usize = 4;
 

@@ -50,7 +50,8 @@ impl Stores {
     }
 }
 
-/// The contents of stores besides an identity, in words; `None` if there are none.
+/// A description of what the stores contain besides an identity, for messages. `None` if they
+/// contain nothing else.
 pub(crate) fn contents(
     last: ChainLink,
     hard_state: Option<HardState>,

@@ -8,7 +8,7 @@ use crate::id::{ChainLink, LogIndex};
 
 /// The size of the pieces in which the log is read.
 pub(crate) const SCAN_BYTES: usize = 1 << 20;
-/// The name of the log in errors about contradictions in it.
+/// The `place` in errors about an inconsistent log.
 pub(crate) const LOG: &str = "log";
 
 /// Passes the entries of `range` to `see`, in order. A missing entry is corruption.
@@ -40,8 +40,8 @@ pub(crate) fn check_last(bounds: &LogBounds, last: ChainLink) -> Result<(), Stor
     Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail))
 }
 
-/// The bounds that the log has once it is purged through `base`. If it does not hold that entry, it
-/// becomes empty.
+/// The log's bounds once it continues from a snapshot that ends with `base`. They are unchanged if
+/// the log has that entry. Otherwise the log becomes empty and continues after `base`.
 pub(crate) fn continued(
     bounds: LogBounds,
     reader: &mut dyn LogReader,

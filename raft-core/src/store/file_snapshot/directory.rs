@@ -1,5 +1,5 @@
-//! The snapshot directory, as the store and its sinks share it. So it stays locked as long as any
-//! snapshot is being written.
+//! The state of the snapshot directory that the store and its sinks share. Sharing it keeps the
+//! directory locked as long as any snapshot is being written.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::store::support::directory::publish;
 #[derive(Debug)]
 pub(super) struct Directory {
     pub(super) files: Files,
-    /// The snapshot that is being received, or was when it was cut off.
+    /// The snapshot that is being received, or whose transfer was interrupted.
     partial: Mutex<Option<Partial>>,
 }
 

@@ -22,8 +22,8 @@ impl Files {
         Self { path, _lock: lock }
     }
 
-    /// A number that no other unfinished snapshot has, including one that has outlasted an earlier
-    /// store in this directory.
+    /// A number that is unique in this process. So it also differs from the numbers of sinks that
+    /// have outlived an earlier store in this directory.
     pub(super) fn next_number(&self) -> u64 {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         NEXT.fetch_add(1, Ordering::Relaxed)
@@ -50,7 +50,8 @@ impl Files {
         Ok(finished.max_by_key(|id| (id.index, id.term)))
     }
 
-    /// The names in the directory. Those of this store are plain text; others are ignored.
+    /// The names in the directory. Names that are not UTF-8 are ignored, because this store creates
+    /// none.
     pub(super) fn names(&self) -> Result<Vec<String>, StoreError> {
         let failed = || StoreError::io(self.place(), "list the directory");
         let mut names = Vec::new();
@@ -81,8 +82,8 @@ impl Files {
             names.retain(|name| name.ends_with(FINISHED));
             names.sort_by(|one, other| other.cmp(one));
             let described = Vec::from_iter(names.iter().map(|name| self.describe(name)));
-            // A different thread may have removed a snapshot meanwhile, for a newer one that these
-            // names lack.
+            // A different thread may have replaced a snapshot meanwhile by a newer one, which is
+            // missing from `names`. If so, list the directory again.
             let mut results = names.iter().zip(&described);
             if !results.any(|(name, result)| result.is_err() && is_gone(name)) {
                 return Ok(described);

@@ -9,9 +9,9 @@
 //!
 //! The first `check` is the crc32c of everything before it. The second covers the first check, the
 //! size and the checksum of the data, so the header of one snapshot does not fit the trailer of
-//! another. Only the magic and the version have their place in every version, so the version is
-//! judged before any checksum. An unknown version is corruption only if the first check holds with
-//! a known version in its place.
+//! another. Only the magic and the version are at the same offset in every version, so the version
+//! is examined before any checksum. An unknown version counts as corruption only if the first check
+//! matches once a known version is substituted for it.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};

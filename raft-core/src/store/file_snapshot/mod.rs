@@ -75,11 +75,12 @@ impl FileSnapshotStore {
         Self::tidied(Files::new(path, lock))
     }
 
+    /// Opens the store after removing what unfinished snapshots have left behind.
     fn tidied(files: Files) -> Result<Self, StoreError> {
         files.remove_unfinished()?;
         partial::remove_all_but_newest(&files)?;
-        // A killed process may have left a name that is not durable yet. From now on the node
-        // relies on the file, and may purge the log that it replaces.
+        // A killed process may have left a directory entry that is not durable yet. From now on the
+        // node relies on the file, and may purge the log that it replaces.
         sync_directory(&files.path)?;
         Ok(Self::of(files))
     }
@@ -180,7 +181,8 @@ impl SnapshotStore for FileSnapshotStore {
         if self.data == *snapshots {
             return free_bytes(snapshots);
         }
-        // This decides whether a snapshot fits. The node watches its other disks itself.
+        // Measure only the snapshots' disk, because the result decides whether a snapshot fits. The
+        // node watches its other disks separately.
         room_in(snapshots, &self.data, refill_and_measure(&self.data)?)
     }
 

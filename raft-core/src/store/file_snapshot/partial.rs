@@ -1,8 +1,8 @@
 //! Keeps a partly received snapshot on disk, so that a broken connection or a restart does not
 //! waste the transfer.
 //!
-//! The file of the data has the format of a finished snapshot, without the trailer. A second file
-//! has the marks. All numbers are little-endian.
+//! The data file has the format of a finished snapshot, without the trailer. A second file
+//! has *marks*, each with the size and checksum of the data so far. All numbers are little-endian.
 //!
 //! ```text
 //!  0        4         4+n     8+n                   each 16 bytes
@@ -11,10 +11,10 @@
 //!  mark: | size (8) | crc32c of the data so far (4) | check (4) |
 //! ```
 //!
-//! A mark is written when the data before it was handed to the system. The system may write either
+//! A mark is written after the data before it was handed to the kernel. The kernel may write either
 //! file to the disk first, so neither is trusted after a restart: the data is read once, and kept
-//! through the last mark that agrees with it. Both files are synced from time to time, so that a
-//! loss of power costs a bounded amount.
+//! through the last mark that agrees with it. Both files are fsynced from time to time, so that a
+//! power loss costs a bounded amount.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Seek, SeekFrom, Write};
@@ -30,18 +30,22 @@ use crate::store::StoreError;
 use crate::store::support::directory::sync_directory;
 use crate::store::support::paced_file::PacedFile;
 
-/// The data of one snapshot that have arrived.
+/// A partly received snapshot.
 #[derive(Debug)]
 pub(super) struct Partial {
     pub(super) meta: SnapshotMeta,
+    /// The size and checksum of the data so far.
     pub(super) kept: ContentDigest,
     /// The number of the sink that may write. Numbers are never used twice.
     pub(super) owner: u64,
     paths: Paths,
     data: BufWriter<PacedFile>,
     marks: File,
+    /// The checksum of the file's head, which the trailer covers.
     head_check: u32,
+    /// The size of the data at the last mark, in bytes.
     marked: u64,
+    /// The size of the data at the last fsync, in bytes.
     synced: u64,
     /// Whether a write failed. The files may then lack data that was counted.
     has_failed: bool,
@@ -56,9 +60,9 @@ struct Paths {
 const DATA: &str = ".part";
 const MARKS: &str = ".marks";
 const BUFFER_BYTES: usize = 256 << 10;
-/// There is a mark after each such number of bytes.
+/// The number of bytes between two marks.
 const MARK_EVERY_BYTES: u64 = 1 << 20;
-/// The marks are synced, with their data, after each such number of bytes.
+/// The number of bytes between two fsyncs of the data and the marks.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 
 impl Partial {
@@ -116,7 +120,7 @@ impl Partial {
     /// The stream was cut off: makes the data that has arrived durable.
     pub(super) fn pause(&mut self) {
         if !self.has_failed {
-            // Data that are not on the disk are received again.
+            // A failure loses nothing, because data that is not on the disk is received again.
             self.has_failed = self.mark(1).is_err();
         }
     }
@@ -136,7 +140,7 @@ impl Partial {
         Ok(self.paths.data.clone())
     }
 
-    /// The data has become a finished snapshot.
+    /// Removes the marks, once the data has become a finished snapshot.
     pub(super) fn remove_marks(&self) {
         // If this fails, the next open removes the file.
         let _ = fs::remove_file(&self.paths.marks);
@@ -153,6 +157,8 @@ impl Partial {
         !self.has_failed
     }
 
+    /// Writes a mark. Fsyncs both files if at least `sync_every` bytes have arrived since the last
+    /// fsync.
     fn mark(&mut self, sync_every: u64) -> io::Result<()> {
         self.data.flush()?;
         self.marks.write_all(&encode_mark(self.kept))?;
@@ -206,7 +212,7 @@ impl Paths {
         }
     }
 
-    /// The data that agrees with its marks. `None` if there are none, or if they belong to another
+    /// The data that agrees with its marks. `None` if a file is missing, or belongs to a different
     /// snapshot.
     fn found(&self, head: &[u8], marks_head: &[u8]) -> io::Result<Option<Found>> {
         let (Some(marks), Some(mut data)) = (existing(&self.marks)?, existing(&self.data)?) else {
@@ -216,7 +222,7 @@ impl Paths {
         Found::read((&mut marks, marks_head), (&mut data, head))
     }
 
-    /// Opens both files, cut off after the data that was found, to continue there.
+    /// Opens both files and truncates them after the verified data, to continue there.
     fn open_at(&self, head: &[u8], marks_head: &[u8], found: Found) -> io::Result<(File, File)> {
         let open = |path: &PathBuf, head: &[u8], rest: u64| {
             let mut options = File::options();

@@ -37,8 +37,8 @@ impl ReadOnlySnapshots {
         Ok(Self { place, store })
     }
 
-    /// The snapshots in `directory`, which a running node may have open. It may remove one before
-    /// that is opened.
+    /// Opens the snapshots in `directory` without locking it, so a node may be running there. That
+    /// node may remove a listed snapshot before it is opened.
     pub(crate) fn without_lock(directory: PathBuf) -> Self {
         let place = directory.display().to_string();
         let files = Files::new(directory, DirectoryLock::inherited());

@@ -22,7 +22,7 @@ pub(super) struct FileReader {
 }
 
 impl FileReader {
-    /// `file` stands at the first byte of the data that `meta` describes.
+    /// `file` must be positioned at the first byte of the data that `meta` describes.
     pub(super) fn new(
         place: String,
         mut file: BufReader<File>,

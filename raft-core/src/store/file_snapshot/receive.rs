@@ -8,7 +8,8 @@ use super::partial::Partial;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::{SnapshotSink, StoreError};
 
-/// One attempt. If it is dropped, the next one continues with the data that has arrived.
+/// One attempt to receive a snapshot. If it is dropped, the next attempt continues with the data
+/// that has arrived.
 pub(super) struct ReceivingSink {
     directory: Arc<Directory>,
     number: u64,
@@ -16,8 +17,8 @@ pub(super) struct ReceivingSink {
 }
 
 impl ReceivingSink {
-    /// Takes over from an earlier attempt that may not have ended. Its connection must be dead, or
-    /// the sender would not have begun again.
+    /// Begins an attempt. It takes over the files of an earlier attempt, even one that has not
+    /// ended: that attempt's connection must be dead, or the sender would not have begun again.
     pub(super) fn begin(
         directory: Arc<Directory>,
         meta: &SnapshotMeta,

@@ -25,7 +25,7 @@ pub(super) struct FileSink {
 #[derive(PartialEq)]
 enum SinkState {
     Writing,
-    /// A write failed, so the file may lack bytes that its checksum would not miss.
+    /// A write failed. The file may lack bytes, and its checksum would not reveal that.
     Failed,
     Finished,
 }

@@ -1,10 +1,10 @@
 //! Keeps an older build from mistaking a newer build's data for corruption. A data directory's
 //! format version is in the name of an empty file in it, such as `raft-format-2`.
 //!
-//! The directory's lock looks at this name first, so files of a later build are never judged by
+//! Locking the directory checks this name first, so files of a later build are never verified by
 //! this build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave
 //! half of it. A directory without such a file is new, or has format 1 or 2, which this build
-//! reads. A build that stores anything else must make its own file durable first.
+//! reads. A build that stores any other format must make its own format file durable first.
 //!
 //! Format 3 is the write-ahead log of a host. Only its own store opens it.
 //!
@@ -21,7 +21,7 @@ const PREFIX: &str = "raft-format-";
 const VERSION: &str = "2";
 const HOST_VERSION: &str = "3";
 
-/// Marks the directory that a host has left. The file contains the path of the new one.
+/// Marks a directory whose host was migrated away. The file contains the path of the new directory.
 pub const MIGRATED_FILE: &str = "raft-format-migrated";
 /// Marks a directory into which a node or a host is being copied. The file contains the path of the
 /// original.

@@ -1,7 +1,8 @@
-//! Keeps a slow but working disk from counting as stalled, by counting the fsyncs within a commit.
+//! Keeps a slow but working disk from counting as stalled, by counting the fsyncs within one
+//! durable write to a store.
 //!
-//! A commit can take several fsyncs, for example if it begins a file. Each of them shows that the
-//! disk has not stalled.
+//! Such a write can take several fsyncs, for example if it creates a file. Each completed fsync
+//! shows that the disk has not stalled.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ impl FsyncCount {
 
 /// The calling thread has finished an fsync, or a write that includes one.
 pub fn note_fsync() {
-    // Fails if a store is closed while the thread ends.
+    // This fails harmlessly if a store is closed while the thread's locals are being destroyed.
     let _ = ATTACHED.try_with(|attached| {
         if let Some(count) = &*attached.borrow() {
             count.0.fetch_add(1, Ordering::Relaxed);

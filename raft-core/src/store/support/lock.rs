@@ -13,7 +13,7 @@ use crate::store::StoreError;
 /// The system releases it when the value is dropped or the process dies.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    /// The lock file, and the folders that have their own disks.
+    /// The locked files: the lock file, and the store's folders that are links or mount points.
     files: Vec<File>,
 }
 
@@ -31,7 +31,7 @@ impl DirectoryLock {
         Self::take(directory)
     }
 
-    /// A lock that holds nothing, for a directory within one that is locked.
+    /// A no-op lock, for a directory within one that is already locked.
     pub(crate) fn inherited() -> Self {
         Self { files: Vec::new() }
     }
@@ -52,7 +52,8 @@ impl DirectoryLock {
                 lock_folders(directory, File::try_lock, &mut lock.files)?;
                 claim_log(directory)?;
 
-                // No owner may see half of a folder's content.
+                // Complete interrupted moves first, so that the new owner never sees half of a
+                // folder's content.
                 finish_moves(directory)?;
                 Ok(lock)
             }
@@ -119,7 +120,7 @@ impl Drop for DirectoryLock {
     /// The lock is released explicitly, because closing the file is not enough: a child process
     /// that another thread is just starting shares the open file until it runs its own program.
     fn drop(&mut self) {
-        // The lock file comes last, so that the next owner finds the folders free.
+        // Unlock the lock file last, so that the next owner finds the folders unlocked.
         for file in self.files.iter().rev() {
             if let Err(error) = file.unlock() {
                 tracing::debug!(%error, "the lock ends with its file");

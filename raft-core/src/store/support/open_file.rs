@@ -40,7 +40,8 @@ impl OpenFile {
 #[cfg(target_os = "linux")]
 fn inode(path: &Path) -> io::Result<u64> {
     use rustix::fs::{AtFlags, CWD, StatxFlags, stat, statx};
-    // A query of the file's times would make Linux record new ones with the next write.
+    // Ask only for the inode number. Querying the file's timestamps would make Linux record new
+    // ones with the next write.
     match statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO) {
         Err(rustix::io::Errno::NOSYS) => Ok(stat(path)?.st_ino),
         found => Ok(found?.stx_ino),
@@ -52,7 +53,7 @@ fn inode(path: &Path) -> io::Result<u64> {
     std::fs::metadata(path).map(|found| std::os::unix::fs::MetadataExt::ino(&found))
 }
 
-/// These systems tell only whether a file exists.
+/// Returns zero for any file that exists, because these systems have no inode numbers.
 #[cfg(not(unix))]
 fn inode(path: &Path) -> io::Result<u64> {
     std::fs::metadata(path).map(|_| 0)

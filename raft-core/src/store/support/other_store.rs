@@ -15,7 +15,8 @@ use crate::store::StoreError;
 /// The names that a data directory may have without any store.
 const NEUTRAL_NAMES: [&str; 5] = ["lock", "reserve", "floor", "floor.tmp", "snapshots"];
 
-/// The beginnings of such names, and of those that a store leaves while it is created or rebuilt.
+/// The prefixes of further such names, and of those that a store leaves while it is being created
+/// or rebuilt.
 const NEUTRAL_PREFIXES: [&str; 6] = [
     "raft-store-",
     "raft-replacing",

@@ -1,6 +1,7 @@
-//! Writes a large file in slices, so that the log on the same disk gets a turn after each.
+//! Writes a large file in slices, with an fsync after each, so that it does not delay the log on
+//! the same disk.
 //!
-//! Otherwise the system would write many mebibytes at once, and a commit of the log would wait for
+//! Otherwise the kernel would flush many mebibytes at once, and an fsync of the log would wait for
 //! all of them.
 
 use std::fs::File;
@@ -8,7 +9,8 @@ use std::io::{self, Write};
 
 const SLICE_BYTES: usize = 1 << 20;
 
-/// A file that never has more than one slice waiting for the disk. Its owner syncs the last slice.
+/// A file that never has more than one slice waiting for the disk. The caller must fsync the last
+/// slice.
 #[derive(Debug)]
 pub(crate) struct PacedFile<F = File> {
     file: F,

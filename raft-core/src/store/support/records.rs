@@ -35,7 +35,8 @@ pub fn stable_name(group: GroupId) -> String {
     Name::of_stable(group).as_str().to_owned()
 }
 
-/// A prefix and the 20 digits of a group. A host needs one for each write, so it is not allocated.
+/// A record's name: a prefix and the group's ID in 20 digits. A host needs one for each write, so
+/// it is kept on the stack.
 struct Name<const BYTES: usize>([u8; BYTES]);
 
 impl Name<24> {
@@ -120,7 +121,7 @@ pub(crate) fn put_log(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
     out.put_u32_le(check);
 }
 
-/// Two links and the checksum.
+/// The size of a log record: two `ChainLink`s and the checksum.
 const LOG_BYTES: usize = 44;
 
 /// The bounds of the log, from the value of [`log_name`].
@@ -134,7 +135,7 @@ pub fn decode_log(place: &str, group: GroupId, sealed: &[u8]) -> Result<LogBound
     let (Some(purged), Some(last), []) = (take_link(&mut rest), take_link(&mut rest), rest) else {
         return Err(wrong_size(place, name));
     };
-    // The range of a log ends with the index after its last entry, so that index must exist.
+    // A log's range ends with the index after its last entry, so that index must not overflow.
     let has_end = last.id.index < last.id.index.next();
     if has_end && (purged == last || purged.id.index < last.id.index) {
         return Ok(LogBounds { purged, last });

@@ -11,11 +11,11 @@
 //! | `0` | 16 MiB | any write: the commands that were accepted before the node knew that the disk is full |
 //! | `1` to `4` | 1 MiB each | [small](WriteSize::Small) writes. Several files, because another program may take what one frees |
 //!
-//! Each measurement of the free space takes back the missing files. While that fails, the disk
+//! Each measurement of the free space recreates the missing files. While that fails, the disk
 //! counts as full.
 //!
 //! A log on a disk of its own has a second reserve there. An error does not tell which disk is
-//! full, so both are given up together.
+//! full, so both reserves are released together.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -42,10 +42,10 @@ pub enum WriteSize {
 
 const DIRECTORY: &str = "reserve";
 const MIB: u64 = 1 << 20;
-/// The sizes of the files, in the order in which they are given up.
+/// The sizes of the reserve's files, in the order in which they are released.
 const FILE_BYTES: [u64; 5] = [16 * MIB, MIB, MIB, MIB, MIB];
-/// The reserve is taken back only if this much stays free. Otherwise the node would take the space
-/// that it has just given up, and count the disk as usable.
+/// The reserve is refilled only if this much space stays free. Otherwise the node would reallocate
+/// the space that it has just released, and count the disk as usable.
 const MARGIN_BYTES: u64 = 8 * MIB;
 
 /// Calls `write`. While it fails for lack of space, gives up a part of the reserve in the node's
@@ -59,7 +59,7 @@ pub fn with_reserve<T, E: LackOfSpace>(
     size: WriteSize,
     mut write: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    // Bounded, because another thread may take the reserve back meanwhile.
+    // The retries are bounded, because a different thread may refill the reserve meanwhile.
     for _ in FILE_BYTES {
         match write() {
             Err(error) if error.is_lack_of_space() && release(data, size) => {}
@@ -99,8 +99,8 @@ fn holders(data: &Path) -> impl Iterator<Item = PathBuf> {
         .chain(log_reserve_holder(data))
 }
 
-/// The directory that holds the reserve for the log, if that is a folder on a different disk. It
-/// may be missing.
+/// The directory that holds the log's own reserve, if the log is a folder on a different disk. The
+/// directory may not exist yet.
 pub(super) fn log_reserve_holder(data: &Path) -> Option<PathBuf> {
     let mut names = content_of(data).unwrap_or_default();
     names.retain(|name| name == "groups" || store_of(name).is_some());
@@ -110,7 +110,7 @@ pub(super) fn log_reserve_holder(data: &Path) -> Option<PathBuf> {
     Some(log.join(OWN))
 }
 
-/// Gives up the next file that a write of this size may use. Returns whether there was one.
+/// Deletes the next reserve file that a write of this size may use. Returns whether there was one.
 pub(crate) fn release(data: &Path, size: WriteSize) -> bool {
     let released = holders(data).filter(|holder| release_in(holder, size));
     released.count() > 0
@@ -132,8 +132,8 @@ fn release_in(data: &Path, size: WriteSize) -> bool {
     true
 }
 
-/// Takes the missing part of the reserve, and returns the free space as [`free_bytes`] does.
-/// Returns zero if the system reports enough space for the reserve and does not grant it.
+/// Refills the reserve, and returns the free space as [`free_bytes`] does. Returns zero if the
+/// system reports enough space for the reserve but fails to allocate it, as under a quota.
 pub(crate) fn refill_and_measure(data: &Path) -> Result<Option<u64>, StoreError> {
     let (free, missing) = (free_bytes(data)?, missing(data));
     let needed = missing.iter().map(|(_, bytes)| bytes).sum::<u64>() + MARGIN_BYTES;
@@ -158,7 +158,8 @@ pub(crate) fn refill_and_measure_several(data: &Path) -> Option<u64> {
     }
 
     let granted = holders(data).filter_map(|holder| {
-        // Fails if the holder exists, or if the disk is full, which the measurement shows.
+        // Ignore the error: the directory exists already, or the disk is full, which the
+        // measurement then shows.
         let _ = fs::create_dir(&holder);
         refill_and_measure(&holder).ok()?
     });
@@ -187,7 +188,7 @@ fn refill(
     }
     for (path, bytes) in missing {
         if let Err(error) = allocate(path, *bytes) {
-            // A failed allocation keeps the space that it has found.
+            // A failed allocation keeps the blocks that it has already taken, so free them.
             let _ = fs::remove_file(path);
             return Err(error);
         }
@@ -201,7 +202,8 @@ fn files(data: &Path) -> impl Iterator<Item = (PathBuf, u64)> {
     numbered.map(move |(number, bytes)| (directory.join(number.to_string()), bytes))
 }
 
-/// The files that do not hold their space. A copy of a directory has them without it.
+/// The reserve files that are absent or do not occupy their space. In a copied directory they exist
+/// without their space.
 fn missing(data: &Path) -> Vec<(PathBuf, u64)> {
     let holds =
         |path: &Path, bytes| fs::metadata(path).is_ok_and(|file| file_bytes(&file) >= bytes);
@@ -239,12 +241,12 @@ mod system {
     /// The type of a file system in memory (`man 2 statfs`).
     const TMPFS: FsWord = 0x0102_1994;
 
-    /// A reserve there would take memory.
+    /// Whether `data` is on a tmpfs, where a reserve would waste memory.
     pub(crate) fn is_in_memory(data: &Path) -> bool {
         statfs(data).is_ok_and(|found| found.f_type == TMPFS)
     }
 
-    /// The length stays zero, so that backups copy nothing.
+    /// Allocates space for `file`. Its length stays zero, so that backups copy nothing.
     pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
         match fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes) {
             Err(Errno::OPNOTSUPP) => Ok(()),
@@ -252,8 +254,8 @@ mod system {
         }
     }
 
-    /// A copy-on-write file system frees the space of a removed file only with its next
-    /// transaction.
+    /// Syncs the file system, because a copy-on-write one frees the space of a removed file only
+    /// with its next transaction.
     pub(crate) fn complete_removals(data: &Path) -> io::Result<()> {
         Ok(syncfs(File::open(data)?)?)
     }

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::directory::free_bytes;
 
 const MEMORY: &str = "/dev/shm";
-/// With less, tests that run side by side would report full disks. Docker's default size is 64 MiB.
+/// The least free space for which `/dev/shm` is used. With less, concurrent tests would report full
+/// disks. Docker's default size is 64 MiB.
 const MEMORY_FREE_BYTES_MIN: u64 = 2 << 30;
 
 /// Makes a temporary directory with `make`, which gets its parent: `TMPDIR` if that is set.

@@ -23,7 +23,8 @@ pub fn stored_entry(
     let Some(record) = record else {
         return Err(missing(place, index));
     };
-    // Only the payload is copied, because to cut it out of a copy would cost a second allocation.
+    // Copy only the payload. Copying the record and slicing the payload out would cost a second
+    // allocation.
     let entry = Entry::decode_with(record, Bytes::copy_from_slice);
     let entry = entry.map_err(|error| unreadable(place, index, &error))?;
     if entry.index() == index {
@@ -153,8 +154,9 @@ fn check_chain(place: &str, previous: Option<ChainLink>, entry: &Entry) -> Resul
     }
 }
 
-/// An intact record that this build does not know is of a newer format, and any other is corrupt.
-/// The former must not be taken for corruption, which would make the node discard it.
+/// The error for a record that cannot be decoded. An intact record that this build does not know
+/// has a newer format, and any other is corrupt. A newer format must not be reported as corruption,
+/// because the node would then discard the data.
 pub(crate) fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
     match error {
         RecordError::Unknown { version, kind, .. } => StoreError::Format {

@@ -26,7 +26,7 @@ pub struct SyncCounter {
     commits: u64,
     last: ChainLink,
     watermark: Watermark,
-    /// The file that shows whether the store is still in its place.
+    /// A file that each commit checks, to notice if the store was deleted, moved or replaced.
     watched: OpenFile,
     failed: bool,
 }
@@ -94,12 +94,13 @@ impl SyncCounter {
 
         let written = write(commits);
         if written.as_ref().is_err_and(StoreError::is_disk_full) {
-            // The next start then has room, and knows that the disk is full.
+            // Release a part of the disk reserve. The next start then has room, and sees that the
+            // disk is full.
             release(self.watermark.directory(), WriteSize::Small);
         }
-        // A missing file explains a failed write, too.
+        // Report a missing file first, because it would also explain a failed write.
         self.watched.check().and(written)?;
-        // A database need not report its own fsyncs.
+        // The database may not report its fsyncs itself, so count one for it.
         note_fsync();
 
         self.commits = commits;

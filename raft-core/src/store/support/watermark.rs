@@ -108,7 +108,7 @@ impl Watermark {
         if mark.commits <= self.mark.commits {
             return Ok(());
         }
-        // The slot of the current mark may be the only intact one.
+        // Write the other slot, because that of the current mark may be the only intact one.
         let at = SLOT_BYTES as u64 - self.at;
         let write = || write_at(&self.file, at, &slot(mark));
         with_reserve(self.directory(), WriteSize::Small, write)
@@ -124,7 +124,7 @@ impl Watermark {
     pub fn sync(&self) -> Result<(), StoreError> {
         let mut is_retry = false;
         let synced = with_reserve(self.directory(), WriteSize::Small, || {
-            // A failed sync may have dropped the mark.
+            // A failed fsync may have dropped the dirty page, so write the mark again.
             if std::mem::replace(&mut is_retry, true) {
                 write_at(&self.file, self.at, &slot(self.mark))?;
             }
@@ -190,7 +190,7 @@ fn slot(mark: WatermarkRecord) -> Vec<u8> {
 
 #[cfg(unix)]
 fn write_at(file: &File, at: u64, bytes: &[u8]) -> io::Result<()> {
-    // Every commit makes this call, so one call to the system counts.
+    // Use a single system call without a seek, because every commit comes here.
     std::os::unix::fs::FileExt::write_all_at(file, bytes, at)
 }
 

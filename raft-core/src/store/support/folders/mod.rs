@@ -28,21 +28,23 @@ use super::directory::{reject_dangling_link, sync_directory};
 use super::paths::{names_in, place, remove_directory};
 use crate::store::StoreError;
 
-/// A move that has taken effect, and is not complete.
+/// An interrupted move of a pinned folder's content. It already counts as done, and must be
+/// completed (`moves.rs`).
 enum Move {
+    /// New content is moving into the pinned folder.
     In,
-    /// Into this folder of `raft-disk`.
+    /// The content is moving out, into the subfolder `name` of `raft-disk`.
     Out {
         name: String,
     },
 }
 
-/// The marks of such a move in `raft-disk`.
+/// The suffix and the name in `raft-disk` that mark an interrupted move out and in.
 const LEAVING: &str = ".leaving";
 const ARRIVING: &str = "arriving";
 /// The node's own folder within a pinned one.
 pub(super) const OWN: &str = "raft-disk";
-/// A new file system has this folder.
+/// The folder that a newly formatted file system has at its root.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Whether a name within a folder belongs to its disk, such as `lost+found`, and is not part of its
@@ -147,7 +149,8 @@ fn remove(path: &Path) -> Result<(), StoreError> {
 }
 
 fn is_mount_point(folder: &Path) -> bool {
-    // A bind mount may have the same device as its parent, and still no rename crosses it.
+    // Ask the kernel first. A bind mount may have the same device as its parent, and yet no rename
+    // can cross it.
     #[cfg(target_os = "linux")]
     {
         use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -160,7 +163,7 @@ fn is_mount_point(folder: &Path) -> bool {
     is_on_different_disk(folder, &folder.join(".."))
 }
 
-/// False if the system cannot tell.
+/// Whether the paths are on different devices. False if the system cannot tell.
 pub(super) fn is_on_different_disk(one: &Path, other: &Path) -> bool {
     let devices = device_of(one).zip(device_of(other));
     devices.is_some_and(|(one, other)| one != other)

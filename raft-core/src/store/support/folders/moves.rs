@@ -1,4 +1,6 @@
-//! Moves the content of a pinned folder as atomically as a rename moves an ordinary folder.
+//! Moves the content of a *pinned* folder as atomically as a rename moves an ordinary folder. A
+//! pinned folder is a symbolic link or a mount point, so it cannot be renamed itself. The node
+//! keeps its own files there in the subfolder `raft-disk` (see the parent module).
 //!
 //! | move | takes effect when, in `raft-disk` | then |
 //! |---|---|---|
@@ -17,9 +19,9 @@ use crate::store::StoreError;
 use crate::store::support::directory::{create_directory, publish, sync_directory, sync_whole};
 use crate::store::support::paths::{exists, place, remove_directory, rename};
 
-/// The content for which [`stage_on_own_disk`] makes room.
+/// The subfolder of `raft-disk` that [`stage_on_own_disk`] creates.
 const STAGED: &str = "staged";
-/// The content that is being copied from a different disk.
+/// The temporary name of content that is being copied from a different disk.
 const COPYING: &str = "copying";
 
 /// Durably moves a file or a folder. `to` is missing or empty.
@@ -186,7 +188,8 @@ fn move_in(from: &Path, folder: &Path) -> Result<(), StoreError> {
         copy(from, &copying)?;
         publish(&copying, &arriving)?;
 
-        // The original vanishes at once, because the caller repeats the move while it exists.
+        // Rename the original before removing it, so that it vanishes atomically. The caller
+        // repeats the move as long as the original exists, and must not find half of it.
         let copied = from.with_file_name(OWN);
         remove_directory(&copied)?;
         rename(from, &copied)?;
@@ -224,7 +227,7 @@ fn move_content(from: &Path, to: &Path) -> Result<(), StoreError> {
 
     for name in content_of(from)? {
         let (old, new) = (from.join(&name), to.join(&name));
-        // A repeated copy finds its own files there.
+        // After a repeated copy from a different disk, the target may exist already.
         if new.is_dir() {
             remove(&new)?;
         }
@@ -233,7 +236,7 @@ fn move_content(from: &Path, to: &Path) -> Result<(), StoreError> {
     [to, from].into_iter().try_for_each(sync_directory)
 }
 
-/// Returns false if the paths are on different disks.
+/// Durably renames `from`. Returns false, and changes nothing, if the paths are on different disks.
 fn rename_on_same_disk(from: &Path, to: &Path) -> Result<bool, StoreError> {
     match rename(from, to) {
         Err(StoreError::Io { source, .. }) if source.kind() == io::ErrorKind::CrossesDevices => {

@@ -1,5 +1,6 @@
-//! Keeps two data directories from using one pinned folder. A copy of a data directory may have the
-//! links of the original.
+//! Keeps two data directories from using the same *pinned* folder: a symbolic link or a mount point
+//! (see the parent module). That could happen because a copy of a data directory may have the
+//! original's links.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ pub(crate) fn lock_folders(
     folders.dedup();
 
     for folder in folders {
-        // The folder itself is locked, so that an empty one stays empty.
+        // Lock the folder itself and not a file in it, so that an empty folder stays empty.
         let file = File::open(&folder).map_err(StoreError::io(place(&folder), "open"))?;
         match try_lock(&file) {
             Ok(()) => locked.push(file),
@@ -37,7 +38,7 @@ pub(crate) fn lock_folders(
                 let place = place(&folder);
                 return Err(StoreError::InUse { place });
             }
-            // NFS locks only files.
+            // NFS can lock only files, so continue without the lock.
             Err(TryLockError::Error(error)) => {
                 tracing::debug!(%error, folder = %folder.display(), "cannot lock the folder");
             }
@@ -46,8 +47,8 @@ pub(crate) fn lock_folders(
     Ok(())
 }
 
-/// Records `data` as the owner of its pinned log. Fails if that belongs to a different data
-/// directory, which still leads to it.
+/// Records `data` as the owner of its pinned log folder. Fails if the recorded owner is a different
+/// data directory whose link or mount still leads to that folder.
 pub(crate) fn claim_log(data: &Path) -> Result<(), StoreError> {
     for name in content_of(data)? {
         let log = data.join(&name);
@@ -64,8 +65,8 @@ pub(crate) fn claim_log(data: &Path) -> Result<(), StoreError> {
             return Err(belongs_to(&owner, &log));
         }
 
-        // A full disk must not stop the start. An outdated record is harmless, because its data
-        // directory leads elsewhere.
+        // A full disk must not prevent the start. An outdated owner record is harmless, because the
+        // data directory that it names no longer leads to this folder.
         if let Err(error) = write_owner(&log, data) {
             tracing::debug!(%error, "cannot record the owner of the log");
         }

@@ -47,8 +47,8 @@ fn is_state_directory(path: &Path) -> bool {
     has("lock") && (has(ACTIVE) || has(FIRST_STATE))
 }
 
-/// The free space for new snapshots in the folder `snapshots`, given that on the disk of the data
-/// directory.
+/// The free space for new snapshots in the folder `snapshots`. It is `data_free`, the free space of
+/// the data directory, unless the folder is on a different disk.
 pub(crate) fn room_in(
     snapshots: &Path,
     data: &Path,
@@ -100,7 +100,7 @@ fn roots_of(data: &Path) -> Result<Vec<PathBuf>, StoreError> {
         .filter_map(|path| path.canonicalize().ok())
         .collect();
 
-    // A path sorts right before those within it.
+    // A path sorts right before the paths within it, so `dedup_by` removes those.
     roots.sort();
     roots.dedup_by(|path, outer| path.starts_with(outer));
     Ok(roots)

@@ -1,7 +1,7 @@
-//! Tells a log whose disk is not mounted from one that is lost.
+//! Distinguishes a log whose disk is not mounted from a log that is lost.
 //!
-//! Both leave an empty folder. A repair would make the intact log useless, and a power cut may
-//! delay the mounts of all nodes at once.
+//! Both leave an empty folder. Rebuilding the stores would make an intact log useless, and after a
+//! power cut the mounts of all nodes may be late at once.
 
 use std::path::Path;
 
@@ -41,12 +41,12 @@ fn has_had_log(data: &Path) -> bool {
     let [of_host, _] = host_format_files(data);
     let traces = [data.join("floor"), data.join(REBUILD_MARKER), of_host];
 
-    // An interrupted migration may have put those in place before the log.
+    // An interrupted migration may have created those files before the log.
     traces.iter().any(|trace| trace.exists()) && !data.join(UNFINISHED_FILE).exists()
 }
 
-/// A bind mount of a mere folder proves nothing: a container gets one even if the disk behind that
-/// folder is not mounted.
+/// Whether the root of a file system is mounted at `folder`. A bind mount of a subfolder proves
+/// nothing: a container gets one even if the disk behind that subfolder is not mounted.
 #[cfg(target_os = "linux")]
 fn is_whole_file_system(folder: &Path) -> bool {
     let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
@@ -60,7 +60,7 @@ fn is_whole_file_system(_: &Path) -> bool {
     false
 }
 
-/// The folder of a file system that is mounted at `point`, according to `mounts`
+/// The directory within its file system that is mounted at `point`, according to `mounts`
 /// (`man 5 proc_pid_mountinfo`).
 #[cfg(target_os = "linux")]
 pub(super) fn root_of_mount<'a>(mounts: &'a str, point: &Path) -> Option<&'a str> {
