@@ -417,7 +417,8 @@ impl Step {
             }
             Self::Promote(_) => {} // The member stays as it is.
             Self::Demote(_) => {
-                // If it is promoted again, the incarnation that catches up then is recorded.
+                // Forget the incarnation. If the member is promoted again, the incarnation that
+                // catches up then is recorded.
                 if let Some(member) = members.get_mut(&node) {
                     member.incarnation = None;
                 }

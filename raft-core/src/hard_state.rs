@@ -20,8 +20,8 @@ pub struct HardState {
 
 impl HardState {
     /// Raises the term to `term`, that of the log's last entry, if it is lower. A term is normally
-    /// stored before its entries. The exceptions are the bootstrap, and a snapshot that arrived
-    /// first. In both cases the node has not voted in that term.
+    /// stored before its entries. The exceptions are a group's initial entries, and a received
+    /// snapshot that was stored before its term. In both cases the node has not voted in that term.
     pub(crate) fn at_least(self, term: Term) -> Self {
         match self.term >= term {
             true => self,

@@ -239,15 +239,16 @@ impl LogId {
     }
 
     /// Whether a log that ends with this entry is at least as up-to-date as one that ends with
-    /// `other`. This differs from the order of the type only after a jump, which can lower a log's
-    /// last term (`consensus/snapshot/jump.rs`).
+    /// `other`. This differs from `>=` only after a restore has made a log jump to a much later
+    /// index, which can lower its last term (`consensus/snapshot/jump.rs`).
     pub(crate) fn covers(self, other: Self) -> bool {
         self.is_far_ahead_of(other) || (self >= other && !other.is_far_ahead_of(self))
     }
 }
 
-/// No log has this many uncommitted entries: their checksums and sizes alone would take 16 GiB of
-/// memory. A jump skips at least twice as many indexes, so this is part of the format.
+/// An upper bound on the number of uncommitted entries in a log: their checksums and sizes alone
+/// would take 16 GiB of memory. The jump of a restore skips at least twice as many indexes, so this
+/// number is part of the format.
 pub(crate) const UNCOMMITTED_MAX: u64 = 1 << 31;
 
 impl fmt::Display for LogId {

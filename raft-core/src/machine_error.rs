@@ -38,7 +38,8 @@ struct NotUnderstood {
     cause: String,
 }
 
-/// A cause may quote a value of any size, and is repeated in every report of the node.
+/// The length to which a cause is cut. It may quote a value of any size, and is repeated in every
+/// report of the node.
 const CAUSE_CHARS_MAX: usize = 1_000;
 
 impl StateMachineError {
@@ -144,7 +145,7 @@ fn cause_of_type<T: Error + 'static>(error: &dyn Error) -> Option<&T> {
             return Some(cause);
         }
         error = match error.downcast_ref::<io::Error>() {
-            // Its `source` skips the error that it wraps.
+            // `io::Error::source` would skip the wrapped error itself.
             Some(wrapper) => wrapper.get_ref()?,
             None => error.source()?,
         };

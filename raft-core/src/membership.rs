@@ -348,8 +348,8 @@ impl Membership {
         }
     }
 
-    /// A step that changes nothing but the goal: the new goal is `end`, or the goal of `end` if
-    /// that has one.
+    /// An intermediate membership that changes no voter, and only records the goal: `end`, or the
+    /// goal of `end` if that has one.
     pub(crate) fn announcing(&self, end: Self) -> Self {
         let goal = end.goal.unwrap_or(Goal {
             voters: end.voters,

@@ -88,8 +88,8 @@ const JUMP: u8 = 4;
 
 /// The largest index of an imported snapshot.
 pub(crate) const IMPORT_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
-/// No log reaches this index, so a backup that claims a later one is corrupt. From the largest
-/// import it takes a million jumps, or a million entries a second for a century.
+/// No log reaches this index, so a backup that claims a later one is corrupt. Reaching it from
+/// `IMPORT_INDEX_MAX` would take a million jumps, or a million entries a second for a century.
 pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 52);
 
 /// The size of a chunk without its data, in bytes.
@@ -188,7 +188,8 @@ impl Restoration {
         matches!(self, Self::End { .. } | Self::Jump { .. })
     }
 
-    /// The landing of this part in the entry `at`. `None` unless it is a jump.
+    /// The position after which the log continues, if this part is a jump in the entry `at`. `None`
+    /// for any other part.
     pub(crate) fn landing(&self, at: LogId) -> Option<LogId> {
         let Self::Jump { above, .. } = self else {
             return None;

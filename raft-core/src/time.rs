@@ -56,8 +56,8 @@ impl Timestamp {
     }
 }
 
-/// The earliest of these times. `flatten().min()` takes several times as long, and every turn of a
-/// replica needs this.
+/// The earliest of these times. `flatten().min()` takes several times as long, and this is called
+/// each time a replica runs.
 #[inline]
 pub(crate) fn earliest<const N: usize>(times: [Option<Timestamp>; N]) -> Option<Timestamp> {
     let nanos = times

@@ -70,8 +70,8 @@ fn ip_address(host: &str) -> Option<IpAddr> {
 
 fn is_dns_name(host: &str) -> bool {
     let labels = || host.strip_suffix('.').unwrap_or(host).split('.');
-    // The system's resolver reads such a text as an IP address: `127.0.0.010` as 127.0.0.8, and
-    // `10.1` as 10.0.0.1.
+    // Reject a name of numbers only, because the system's resolver reads it as an IP address:
+    // `127.0.0.010` as 127.0.0.8, and `10.1` as 10.0.0.1.
     let is_numeric = labels().all(is_number) && !is_container_id(host);
     labels().all(is_label) && !is_numeric
 }
@@ -88,13 +88,13 @@ fn is_number(label: &str) -> bool {
     }
 }
 
-/// Docker's default host name has 12 hexadecimal digits. In one of 280 containers, all of them are
-/// decimal ones.
+/// Whether `host` looks like Docker's default host name, which has 12 hexadecimal digits. In one of
+/// 280 containers all of them happen to be decimal, so such a name must be accepted.
 fn is_container_id(host: &str) -> bool {
     host.len() == 12 && host.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The limit of the hello in which a node states its address.
+/// The longest address that fits into the handshake message in which a node states its address.
 const ADDRESS_BYTES_MAX: usize = 255;
 
 #[cfg(test)]

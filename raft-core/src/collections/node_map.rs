@@ -47,7 +47,7 @@ impl<T> NodeMap<T> {
         self.iter().map(|(node, _)| node)
     }
 
-    /// For a loop that cannot keep the map borrowed.
+    /// The entry at `position`, for a loop that cannot keep the map borrowed.
     pub(crate) fn at(&self, position: usize) -> Option<(NodeId, &T)> {
         self.0.get(position).map(|(node, value)| (*node, value))
     }

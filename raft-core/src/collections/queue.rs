@@ -6,9 +6,9 @@ use std::hash::{Hash, Hasher};
 
 /// A queue that stores its first element inline, and allocates only for more.
 ///
-/// On a host with many groups, each has about one write in flight, which passes through a dozen
-/// queues. A buffer for each would cost a cache miss while the group is busy, and an allocation
-/// whenever it has been idle.
+/// On a host with many groups, each group has about one write in flight, which passes through a
+/// dozen queues. A heap buffer for each queue would cost a CPU cache miss while the group is busy,
+/// and an allocation whenever it has been idle.
 #[derive(Clone, Debug)]
 pub(crate) struct ShortQueue<T> {
     /// `None` only if the queue is empty.
@@ -18,7 +18,8 @@ pub(crate) struct ShortQueue<T> {
         reason = "an idle replica has many empty queues"
     )]
     rest: Option<Box<VecDeque<T>>>,
-    /// The number of elements, so that an empty buffer is never read.
+    /// The number of elements. It is stored here so that `rest` need not be dereferenced to find
+    /// out.
     len: usize,
 }
 

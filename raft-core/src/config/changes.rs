@@ -72,7 +72,7 @@ impl Config {
 
         vec![
             free("heartbeat_interval", HumanDuration(*heartbeat_interval)),
-            // The leases of other members rely on it.
+            // With lease reads it is fixed, because the leases of other members rely on it.
             Setting {
                 needs_restart: *lease_reads,
                 ..free("election_timeout", HumanDuration(*election_timeout))

@@ -16,8 +16,8 @@ pub(crate) struct Batches {
     batches: ShortQueue<Batch>,
     /// The size of all entries.
     bytes: usize,
-    /// The batches that a snapshot has replaced. They are freed gradually, because freeing a
-    /// hundred thousand entries takes milliseconds.
+    /// Purged batches that are not freed yet. They are freed gradually, because freeing a hundred
+    /// thousand entries takes milliseconds.
     leaving: VecDeque<Batch>,
 }
 
@@ -25,14 +25,14 @@ pub(crate) struct Batches {
 #[derive(Clone, Debug)]
 struct Batch {
     entries: Entries,
-    /// The index of the last one, so that a search reads no entry.
+    /// The index of the last entry, so that a search need not read the entries.
     last: LogIndex,
     /// Their size.
     bytes: usize,
 }
 
-/// The number of replaced bytes that are freed for each new byte. It is more than one, so that the
-/// backlog shrinks.
+/// The number of purged bytes that are freed for each appended byte. It is more than one, so that
+/// `leaving` shrinks.
 const FREED_FOR_NEW: usize = 2;
 /// The least number of bytes that are freed with each new batch.
 const FREED_MIN: usize = 64 << 10;
@@ -124,7 +124,8 @@ impl Batches {
             return;
         }
         while let Some(batch) = self.batches.front_mut() {
-            // A batch that leaves whole is not read: its entries have long left the CPU's caches.
+            // Read only a batch that is removed in part. The entries of old batches have long left
+            // the CPU's caches.
             if batch.last > through {
                 let removed = batch
                     .entries

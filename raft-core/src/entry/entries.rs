@@ -15,7 +15,8 @@ use super::Entry;
 /// when the last of them is dropped.
 #[derive(Clone, Default)]
 pub struct Entries {
-    /// `None` by default, because all threads would contend for the counter of the one empty `Arc`.
+    /// `None` by default. An empty `Arc` would not do, because all threads would contend for the
+    /// reference count of the one shared instance.
     shared: Option<Arc<[Entry]>>,
     /// The position of the first entry in `shared`, and the position after the last.
     start: usize,

@@ -41,10 +41,13 @@ pub(crate) struct Conclusion {
     /// The members whose state counts as correct. Those in `to_heal` get that state.
     pub(crate) reference: Vec<NodeId>,
     pub(crate) to_heal: Vec<NodeId>,
-    /// The build that the following fields concern. `None` if the members have run several.
+    /// The build of the program to which `healed` and `has_faulty_digest` apply. `None` if the
+    /// members have run different builds.
     pub(crate) build: Option<BuildId>,
     /// The first and the latest healing of each member.
     pub(crate) healed: Vec<Healed>,
+    /// Whether a healed member's digest still differed from its leader's, which means that the
+    /// state machine's digest or snapshot has a bug.
     pub(crate) has_faulty_digest: bool,
 }
 
@@ -74,6 +77,7 @@ impl Findings {
         }
     }
 
+    /// A key that orders findings from older to newer.
     fn age(&self) -> (LogIndex, Option<u32>) {
         let conclusion = self.conclusion.as_ref();
         (self.at, conclusion.map(|conclusion| conclusion.revision))

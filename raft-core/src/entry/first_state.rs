@@ -23,8 +23,8 @@ pub struct FirstStatePart {
     pub(crate) data: Bytes,
 }
 
-/// The bytes of an entry's payload that are not the part's data: its own header, and that of a
-/// skippable entry.
+/// The bytes of an entry's payload that are not the part's data: the part's own header, and the
+/// header of the entry kind that wraps it (`kind.rs`).
 const OVERHEAD_BYTES: usize = 16 + 17;
 
 impl FirstStatePart {

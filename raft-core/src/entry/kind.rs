@@ -128,7 +128,8 @@ impl VerificationEntry {
 }
 
 impl FirstStatePart {
-    /// A member that skips the entry keeps the initial state that it has computed itself.
+    /// The payload that stores this part. An older member skips the entry, and keeps the initial
+    /// state that it has computed itself.
     pub(crate) fn payload(&self) -> Payload {
         skippable_payload(FIRST_STATE, self.encode())
     }

@@ -72,7 +72,7 @@ const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_RESTORATION: u8 = 3;
-/// A jump is stored as a blank entry with a payload.
+/// A jump, which ends a restore by skipping log indexes, is stored as a blank entry with a payload.
 const KIND_JUMP: u8 = KIND_BLANK;
 
 /// One entry of the log. Cloning shares the payload.
@@ -184,7 +184,7 @@ fn kind_of(part: &Restoration) -> u8 {
     }
 }
 
-/// The checksum covers everything.
+/// Hashes only the ID and the checksum, which covers everything else.
 impl Hash for Entry {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.link().hash(state);
@@ -288,7 +288,8 @@ impl Entry {
         })
     }
 
-    /// Not kept in a field, which would make every entry larger.
+    /// The chain checksum of an entry of format 1. It is recomputed each time, because a field for
+    /// it would make every entry larger.
     #[cold]
     #[inline(never)]
     fn first_chain_check(&self) -> u32 {

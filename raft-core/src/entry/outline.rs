@@ -28,7 +28,8 @@ pub struct LogOutline {
 pub(crate) struct OutlinedEntry {
     pub(crate) checksum: u32,
     pub(crate) record_bytes: u32,
-    /// See [`Fields::continues`].
+    /// Whether the entry is a command that simply continues its predecessor. See
+    /// [`Fields::continues`].
     continues: bool,
 }
 

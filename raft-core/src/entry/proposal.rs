@@ -95,7 +95,7 @@ impl Proposal {
     }
 }
 
-/// The checksum covers the payload.
+/// Hashes the checksum in place of the payload.
 impl Hash for Proposal {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.payload_check, self.len(), self.command_version).hash(state);

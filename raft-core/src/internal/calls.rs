@@ -9,9 +9,10 @@ pub use crate::sessions::window::{Ticket, Window};
 use crate::id::FoundingId;
 use crate::node::{Node, ProposeOptions};
 
-/// The same options, for commands of which none may enter the log without all earlier ones. After
-/// the first rejection, the others are rejected too, as overload unless they have a reason of their
-/// own. A node takes only as many as it can apply soon, and as fit into one message to its leader.
+/// The same options, for commands that must enter the log in order and without gaps. After the
+/// first rejection, all later commands are rejected too, as overload unless they have a reason of
+/// their own. A node accepts only as many as it can apply soon, and as fit into one message to its
+/// leader.
 pub fn in_order(mut options: ProposeOptions) -> ProposeOptions {
     options.conditions.in_order = true;
     options

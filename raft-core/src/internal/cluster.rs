@@ -35,8 +35,8 @@ pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
     node.shared.host.loss_hook.set(hook);
 }
 
-/// As [`Node::create_backup`], for a group that is about to be destroyed. That frees space, so the
-/// snapshot may use most of the `disk_reserve`.
+/// As [`Node::create_backup`], for a group that is about to be destroyed. The destruction frees
+/// space, so the snapshot may use most of the `disk_reserve`.
 ///
 /// # Errors
 /// As [`Node::create_backup`].
@@ -53,7 +53,7 @@ pub fn data_directory(node: &Node) -> Option<PathBuf> {
         .ok()?
 }
 
-/// Lets the group's schedule compare its states soon, also if no command has changed them.
+/// Schedules a comparison of the members' states soon, even if no command has changed them.
 pub fn require_verification(node: &Node) {
     node.require_verification();
 }

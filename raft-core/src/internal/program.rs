@@ -1,5 +1,5 @@
-//! The shapes of a machine's types, and the hooks by which a service learns which program each
-//! member runs.
+//! The serde structure of a machine's command and response types, and the hooks by which a service
+//! learns which program each member runs.
 
 use crate::consensus::has_majority;
 use crate::host::Host;

@@ -128,8 +128,8 @@ pub fn stall_timeout(config: &Config) -> Duration {
     config.stall_timeout()
 }
 
-/// Names the build of a replica's program. Otherwise that is the executable's checksum, which no
-/// seed determines.
+/// Sets the build ID of a replica's program from `name`. By default that ID is the executable's
+/// checksum, which the simulator's seed does not determine.
 pub fn set_build(applier: &mut Applier, name: &[u8]) {
     applier.build = Some(BuildId::of(name));
 }

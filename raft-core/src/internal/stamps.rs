@@ -1,5 +1,5 @@
-//! Stamps and preparations, by which `raft-sqlite` gives commands a date and a seed, and databases
-//! their migrations.
+//! Stamps and preparations (`state_machine/stamp.rs`). `raft-sqlite` uses stamps to give each
+//! command a date and a random seed, and preparations to replicate schema migrations.
 
 use std::fs::File;
 use std::io::Read;
@@ -22,9 +22,9 @@ pub fn stamper_in(versions: &CommandVersions) -> Option<&dyn Stamper> {
     Some(stamping.stamper.as_ref())
 }
 
-/// The same check, for a machine that adds to an import before that is stored, so that all members
-/// get the same addition. `rewrite` reads the raw bytes, and returns the file that takes their
-/// place. The same program must make the same file of the same bytes.
+/// The same check, with a hook that rewrites an import before it is stored, so that all members get
+/// the same additions. `rewrite` reads the raw bytes, and returns the file that replaces them. It
+/// must be deterministic: the same program must produce the same file from the same bytes.
 pub fn with_import_rewrite(
     mut check: RestoreCheck,
     rewrite: impl Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync + 'static,

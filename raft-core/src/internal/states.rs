@@ -36,8 +36,9 @@ pub fn lacks_records(machine: &dyn StateMachine) -> bool {
     machine.last_applied().is_none() && ownership_of(machine).is_some()
 }
 
-/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it.
-/// The database `is_new` if it began with its replica, and has not changed since.
+/// Sets the data directory in which a copy of the user's database is saved before a snapshot
+/// replaces it. `is_new` means that the database was created with its replica, and has not changed
+/// since.
 pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new: bool) {
     if let Some(ownership) = ownership_of(machine) {
         let standing = if is_new {
@@ -49,8 +50,8 @@ pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new:
     }
 }
 
-/// As [`place_database`], if the replica's directory has no data. That does not show where the
-/// database is.
+/// As [`place_database`], if the replica's directory has no data. The database is then new, unless
+/// the machine keeps it elsewhere.
 pub fn place_blank_database(machine: &dyn StateMachine, data_directory: &Path) {
     if let Some(ownership) = ownership_of(machine) {
         ownership.place(data_directory.to_owned(), Standing::Blank);

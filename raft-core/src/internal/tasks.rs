@@ -12,9 +12,11 @@ use tokio::time::sleep;
 
 use crate::replica::api::error::panic_message;
 
-/// The cause of a panic may last, so an immediate start could spin.
+/// The pause before a task is restarted. The cause of its panic may persist, so an immediate
+/// restart could spin.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
-/// A message may quote a value of any size, and is repeated in every report of the node.
+/// The length to which a panic message is cut. It may quote a value of any size, and is repeated in
+/// every report of the node.
 const MESSAGE_CHARS_MAX: usize = 500;
 
 /// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system

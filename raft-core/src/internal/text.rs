@@ -18,7 +18,8 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 /// [`io::ErrorKind::InvalidData`], which names the line and quotes nothing.
 pub fn decode_text(bytes: &[u8]) -> io::Result<&str> {
     let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-    // ASCII in UTF-16 is valid UTF-8, with a NUL beside each character.
+    // Stop at a NUL too, because ASCII text in UTF-16 is valid UTF-8 with a NUL beside each
+    // character.
     let text = valid.split_once('\0').map_or(valid, |(before, _)| before);
     if text.len() == bytes.len() {
         return Ok(without_byte_order_mark(text));
@@ -33,8 +34,8 @@ pub fn decode_text(bytes: &[u8]) -> io::Result<&str> {
     ))
 }
 
-/// For text that `cat` has copied from the start of a file into a variable, or into the middle of a
-/// different file.
+/// Strips leading byte order marks. For text that `cat` has copied from the start of a file into a
+/// variable, or into the middle of a different file.
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.trim_start_matches('\u{feff}')
 }

@@ -16,14 +16,14 @@ use crate::store::{StableKey, StoreError};
 /// All stored data.
 #[derive(Default)]
 pub(super) struct Disk {
-    /// How often the stores were opened, or crashed.
+    /// Incremented each time the stores are opened or crash, which invalidates all earlier handles.
     pub(super) opening: u64,
     /// Whether every write fails.
     pub(super) broken: bool,
     pub(super) log: LogImage,
     pub(super) stable: BTreeMap<StableKey, Vec<u8>>,
     pub(super) snapshots: BTreeMap<LogId, (SnapshotMeta, Bytes)>,
-    /// The snapshot that is being received, or was when it was cut off.
+    /// The snapshot that is being received, or whose transfer was interrupted.
     pub(super) partial: Option<Partial>,
     /// The number of attempts to receive a snapshot.
     pub(super) attempts: u64,

@@ -22,7 +22,7 @@ pub struct MemoryHostStores {
 
 #[derive(Default)]
 struct Disk {
-    /// How often the stores were opened, or crashed.
+    /// Incremented each time the stores are opened or crash, which invalidates all earlier handles.
     opening: u64,
     is_broken: bool,
     records: BTreeMap<GroupId, Bytes>,
@@ -45,7 +45,7 @@ impl MemoryHostStores {
     pub fn open(&self) -> impl HostStore + use<> {
         let mut disk = self.lock();
         disk.opening += 1;
-        // Opening a group's stores ends their earlier opening.
+        // Open each group's stores once, to invalidate the earlier host's handles to them.
         disk.groups.values().for_each(|group| drop(group.open()));
         Opened {
             stores: self.clone(),

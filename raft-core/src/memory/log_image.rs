@@ -29,7 +29,8 @@ enum Undo {
     },
     Purge {
         purged: ChainLink,
-        /// All entries, if the log did not hold the last purged one.
+        /// All entries, if the purge removed them because the log did not have the entry to purge
+        /// through.
         removed: Option<Batches>,
     },
 }
@@ -53,7 +54,7 @@ impl LogImage {
                 Undo::Truncate { removed } => self.entries.append(removed),
                 Undo::Purge { purged, removed } => {
                     self.purged = purged;
-                    // Later entries are gone already.
+                    // The calls after the purge are undone already, so no later entry is lost here.
                     self.entries = removed.unwrap_or_else(|| std::mem::take(&mut self.entries));
                 }
             }

@@ -78,13 +78,13 @@ struct Topology {
 struct Attached {
     port: u64,
     cluster: ClusterId,
-    /// `None` for a host.
+    /// The identity of a node that runs outside a host. `None` for a host.
     lone: Option<Identity>,
     inbox: Inbox,
     runtime: Handle,
 }
 
-/// Only replicas of the same group and recovery epoch hear each other.
+/// A group and a recovery epoch. Only replicas of the same family hear each other.
 type Family = (GroupId, RecoveryEpoch);
 
 type Loses = Box<dyn Fn(&Message) -> bool + Send + Sync>;
@@ -258,7 +258,8 @@ impl NetworkTransport {
         Ok(())
     }
 
-    /// `family` is that of the sender's replica, if this is a host.
+    /// Delivers a message. `family` is that of the sending replica if this is a host, and `None`
+    /// otherwise.
     fn send_message(&self, to: NodeId, family: Option<Family>, message: Message) {
         let state = self.switch.read();
         let route = state.route(self.id, self.port(), to);
@@ -292,7 +293,8 @@ impl NetworkTransport {
         self.switch.count(is_delivered);
     }
 
-    /// `replica` is the sender with its inbox, if this is a host.
+    /// Sends a snapshot in the background. `replica` has the sending replica's family and inbox if
+    /// this is a host.
     fn stream(&self, to: NodeId, replica: Option<(Family, Inbox)>, snapshot: OutboundSnapshot) {
         let (from, port) = (self.id, self.port());
         let Some(sender) = self.switch.read().attached_at(from, port).cloned() else {
@@ -324,8 +326,8 @@ impl Attached {
         Some((identity.group, identity.epoch))
     }
 
-    /// The inbox of the replica that hears this family. One of an earlier epoch is told what a
-    /// handshake would tell it.
+    /// The inbox of the replica that belongs to this family. A replica of the same group with an
+    /// earlier epoch is told of the later one, as a handshake would do.
     fn inbox_of(&self, (group, epoch): Family) -> Option<Cow<'_, Inbox>> {
         let (own, inbox) = match self.family() {
             Some((own, own_epoch)) => {
@@ -425,7 +427,7 @@ impl Topology {
         self.loses.as_ref().is_some_and(|loses| loses(message))
     }
 
-    /// Tells the other nodes what a broken connection would tell them.
+    /// Reports `node` as unreachable to all other nodes, as a broken connection would.
     fn say_unreachable(&self, node: NodeId) {
         for (_, other) in self.attached.iter().filter(|(id, _)| **id != node) {
             other.inbox.unreachable(node);

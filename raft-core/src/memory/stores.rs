@@ -46,7 +46,8 @@ impl MemoryStores {
     }
 
     /// Simulates a loss of power: log calls since the last sync are undone, unfinished snapshots
-    /// are gone, and every handle stops working until the stores are opened again.
+    /// are gone (except one that was being received), and every handle stops working until the
+    /// stores are opened again.
     pub fn crash(&self) {
         self.crash_keeping(0);
     }

@@ -22,7 +22,8 @@ impl Membership {
         Ok(Self::decode(&[bytes, NO_BOOTSTRAP_ID].concat())?.bootstrapped_at(at))
     }
 
-    /// As in a new group, only the initial membership lacks the bootstrap ID.
+    /// The same membership with `BOOTSTRAP_ID`, unless it is the initial one. As in a new group,
+    /// only the initial membership lacks a bootstrap ID.
     fn bootstrapped_at(&self, at: LogId) -> Self {
         match at.index <= LogIndex::FIRST && self.is_founding() {
             true => self.clone(),

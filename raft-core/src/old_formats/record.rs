@@ -63,7 +63,8 @@ impl Entry {
     }
 
     /// The chain checksum of the entry with this header of format 3. `None` for a different
-    /// version, and for a field that format 1 lacks, which the chain would not cover.
+    /// version, or if a field that format 1 lacks is not zero, because the chain would not cover
+    /// that field.
     #[cold]
     #[inline(never)]
     pub(crate) fn first_format_chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {

@@ -17,7 +17,8 @@ pub struct Lineage {
     pub(crate) committed: LogId,
     /// The entry of the last committed membership.
     pub(crate) membership_at: LogId,
-    /// `None` unless the replica is a recorded member, and has a host that can set it aside.
+    /// `None` unless the membership records this replica's incarnation, and the replica runs on a
+    /// host, which can move its data aside.
     pub(crate) own_membership: Option<OwnMembership>,
 }
 

@@ -49,19 +49,23 @@ type Recipients = BTreeMap<GroupId, Arc<Recipient>>;
 pub(super) struct Recipient {
     pub(super) snapshots: Arc<dyn SnapshotStore>,
     pub(super) term_and_commit: TermAndCommit,
-    /// In a host: the replica, and the serial number of its start.
+    /// In a host: the replica's identity, and the serial number that distinguishes it from earlier
+    /// replicas of its group.
     hosted: Option<(Identity, u32)>,
     admission: Mutex<Admission>,
     lineage: Mutex<Lineage>,
 }
 
-/// The snapshots that may arrive, by their bootstrap ID (rule 203).
+/// Which snapshots a replica accepts, by the bootstrap ID of their group. This keeps out the data
+/// of a separately bootstrapped group (rule 203).
 #[derive(Clone, Copy)]
 enum Admission {
     /// A lone node without data joins the first group that reaches it.
     All,
-    /// A hosted replica first compares its label with the sender's.
+    /// A replica on a host accepts none until its group's label has been compared with the
+    /// sender's.
     Nothing,
+    /// Only snapshots with this bootstrap ID, or with none.
     Only(FoundingId),
 }
 
@@ -308,8 +312,8 @@ impl Inbox {
     /// needs the heartbeats of its group. Call this whenever a handshake or a host message finds
     /// one.
     pub fn lone_node(&self, node: NodeId) {
-        // If the lane is full, this is lost. The next handshake or message of the node tells the
-        // same.
+        // If the lane is full, this notice is lost. The node's next handshake or message repeats
+        // it.
         let _ = self.lanes.control.try_send(Inbound::LoneNode(node));
     }
 
@@ -347,7 +351,7 @@ impl Inbox {
     /// [`Inbox::unreachable`]. A leader that cannot commit for this reason then steps down at once.
     /// Without this call it waits until its entries are lost a second time.
     pub fn timed_out(&self, peer: NodeId) {
-        // If the lane is full, the hint is lost. The next loss shows the same.
+        // If the lane is full, the hint is lost. The next loss of entries has the same effect.
         self.hint(Inbound::TimedOut(peer));
     }
 
@@ -364,7 +368,8 @@ impl Inbox {
     /// Tells the node that a process at `duplicate` claims to be `node`, which still answers at
     /// `address`. The node logs each call, so do not repeat it for every connection.
     pub fn duplicate_node(&self, node: NodeId, address: String, duplicate: String) {
-        // If the lane is full, this is lost. The transport reports a lasting duplicate again.
+        // If the lane is full, this notice is lost. The transport reports the duplicate again if it
+        // persists.
         self.hint(Inbound::DuplicateNode {
             node,
             address,
@@ -418,8 +423,8 @@ impl Inbox {
         }
     }
 
-    /// Records that no other node can have this one as a member. Only a network in memory can know
-    /// that.
+    /// Records that this node is new to its network, so that no other node can have it as a member.
+    /// Only the in-memory network can know that.
     pub(crate) fn mark_new_to_network(&self) {
         self.lanes.is_new_to_network.store(true, Ordering::Relaxed);
     }
@@ -512,7 +517,8 @@ impl Inbox {
     }
 
     fn permits(&self, message: &Message) -> u32 {
-        // A message larger than the whole inbox passes alone (rule 5).
+        // Cap the permits, so that a message larger than the whole inbox can still enter it alone
+        // (rule 5).
         u32::try_from(message.bytes())
             .unwrap_or(u32::MAX)
             .min(self.lanes.bulk_bytes_max.load(Ordering::Relaxed))

@@ -198,7 +198,7 @@ impl IncomingSnapshot {
             return Err(invalid("it was aborted".into()));
         };
         if !self.kept.is_all_of(&self.expected) {
-            // It is not known which part is wrong.
+            // Discard all bytes, because the checksum does not tell which of them are wrong.
             sink.discard();
             let (ContentDigest { size, checksum }, expected) = (self.kept, &self.expected);
             return Err(invalid(format!(

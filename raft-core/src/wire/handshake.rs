@@ -392,7 +392,7 @@ impl OutBuffer {
         let length = u8::try_from(hello.address.len()).unwrap_or(0);
         let group = hello.from.group;
 
-        // The frame's size is below every limit.
+        // Cannot fail, because a hello is smaller than every frame limit.
         let _ = self.put(FrameKind::Hello, group, &Tail::Nothing, |open| {
             codec::encode_into("hello", &control, open)?;
             open.extend_from_slice(&[length]);
@@ -407,7 +407,7 @@ impl OutBuffer {
     /// Appends a refusal.
     pub fn put_refusal(&mut self, group: GroupId, refusal: &Refusal) {
         let number = refusal.reason.number();
-        // The text is cut to a size below every limit.
+        // Cannot fail, because the text is cut to a size below every frame limit.
         let _ = self.put(FrameKind::Refusal, group, &Tail::Nothing, |open| {
             open.extend_from_slice(&number.to_le_bytes());
             open.extend_from_slice(refusal.text.as_bytes());

@@ -185,7 +185,7 @@ fn split_entries(tail: &Bytes, count: usize) -> Result<Entries, FrameError> {
     }
 
     let mut rest = tail.clone();
-    // Among many groups most appends have one entry, which needs no vector.
+    // With many groups, most appends have a single entry, so avoid allocating a vector for it.
     let entries = if count == 1 {
         Entries::from([Entry::take(&mut rest)?])
     } else {
@@ -270,7 +270,7 @@ fn control_body(body: &Body) -> ControlBody {
         } => ControlBody::Append {
             previous,
             commit,
-            // So many entries do not fit into a tail, and the limit of frames rejects them.
+            // The count saturates only for a frame so large that the frame limit rejects it.
             entries: u32::try_from(entries.len()).unwrap_or(u32::MAX),
         },
         Body::Heartbeat {

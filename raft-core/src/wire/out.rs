@@ -42,7 +42,7 @@ impl OutBuffer {
 
     /// Appends a keepalive frame.
     pub fn put_ping(&mut self, group: GroupId) {
-        // An empty frame is below every limit.
+        // Cannot fail, because the frame is empty.
         let _ = self.put(FrameKind::Ping, group, &Tail::Nothing, |_| Ok(()));
     }
 
@@ -103,8 +103,8 @@ impl OutBuffer {
         Ok(())
     }
 
-    /// Copies `bytes`, or keeps `shared` if there are many. To share them changes a counter that
-    /// other threads use, too.
+    /// Appends a payload: copies a small one, and shares a large one by calling `shared`. Sharing
+    /// is not free, because it updates a reference count that other threads use too.
     fn put_bytes(&mut self, bytes: &[u8], shared: impl FnOnce() -> Bytes) {
         if bytes.len() <= COPIED_BYTES_MAX {
             self.open.extend_from_slice(bytes);
