@@ -14,10 +14,13 @@ use super::{finds, holds};
 use crate::api::{ChangeRequest, NewMember};
 use crate::health::HealthState;
 
+/// The two properties, as they begin the text of a violation. The *headline* is the summary line of
+/// the status, and a *trouble* is one of the problems listed below it.
 pub(super) const HEADLINE: &str = "the headline is true";
 pub(super) const PROPERTY: &str = "the advice ends every outage";
 
-/// The operator acts on advice that is still there after this time.
+/// The interval at which the operator reads the status. It acts on advice that it sees twice in a
+/// row.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// An instruction in the text of a trouble. The operator follows them in this order, so a recovery comes last.
@@ -63,7 +66,7 @@ fn check(group: &mut Group) -> Outcome {
     }
 }
 
-/// Lets some of these faults strike, and waits until they show.
+/// Injects a random selection of these faults, and waits until they show in the status.
 pub(super) fn cause_troubles(group: &mut Group, faults: &[Fault]) -> Outcome {
     let faults = group.some_of(faults);
     for _ in 0..group.chance().between(1, 7) {
@@ -77,6 +80,8 @@ pub(super) fn cause_troubles(group: &mut Group, faults: &[Fault]) -> Outcome {
     group.run_for(5 * SECOND)
 }
 
+/// Checks that the status calls the group available exactly if it acknowledges a write, unless the
+/// status changes meanwhile.
 fn judge_headline(group: &mut Group) -> Outcome {
     let before = group.ask_all().health;
     let serves = group.serves()?;
@@ -89,7 +94,7 @@ fn judge_headline(group: &mut Group) -> Outcome {
     }
 }
 
-/// Reads a trouble as an operator does. `ids` are all nodes.
+/// Parses the remedies from the text of one trouble, as an operator would. `ids` are all nodes.
 fn remedies(text: &str, ids: &[u64]) -> Vec<Remedy> {
     let numbers = |text: &str| -> Vec<u64> {
         let words = text.split([' ', ',', ':']);
@@ -116,7 +121,8 @@ fn remedies(text: &str, ids: &[u64]) -> Vec<Remedy> {
         None if text.contains("check the network") && text.contains("recover the group") => {
             vec![Remedy::CheckNetwork, Remedy::RecoverIfDataIsLost]
         }
-        // An obstacle of a node that has lost its data ends in advice for a group that never had any.
+        // The message of a node that has lost its data ends with advice that applies only to a
+        // group that never had any. Ignore it.
         None if text.contains("Only if the group never held data") => Vec::new(),
         None => {
             let found = phrases
@@ -127,7 +133,8 @@ fn remedies(text: &str, ids: &[u64]) -> Vec<Remedy> {
     }
 }
 
-/// Returns whether the remedy has changed the membership, so that the other advice is out of date.
+/// Carries out a remedy. Returns whether it has requested a membership change or recovered the
+/// group, so that the other advice is out of date.
 fn follow(group: &mut Group, remedy: Remedy) -> Outcome<bool> {
     group.note(&format!("the operator follows {remedy:?}"));
     let mut change = ChangeRequest::default();
@@ -195,13 +202,13 @@ pub(super) fn is_quorum_lost(group: &Group) -> bool {
     })
 }
 
-/// Whether a running member has more than the entry of the bootstrap.
+/// Whether a running member has any entry besides the bootstrap entry.
 fn has_survivor(group: &Group) -> bool {
     let mut all = group.machines.keys().filter_map(|id| group.sim.status(*id));
     all.any(|(_, raft)| raft.membership.contains(raft.id) && raft.last.index.get() > 1)
 }
 
-/// Recovers the group on new machines for the lost ones.
+/// Replaces each lost machine by an empty one, and recovers the group from its quorum loss.
 fn recover(group: &mut Group) {
     group.events.push("recovery");
     for id in group.ids() {

@@ -1,5 +1,5 @@
-//! Checks by simulation that the autopilot and joining nodes never harm the group, and complete
-//! their work once the faults have ended.
+//! Checks by simulation that the autopilot and *joiners* (nodes that join by themselves) never harm
+//! the group, and complete their work once the faults have ended.
 //!
 //! Each change that they request is judged against the true history of the run, which they cannot
 //! see.
@@ -25,7 +25,7 @@ const NOTICED: Duration = Duration::from_millis(SILENT_MILLIS + 500);
 /// The true history of a run.
 #[derive(Default)]
 struct Truth {
-    /// The contact of each node with each other one.
+    /// For each ordered pair of nodes, how well the first has been able to reach the second.
     contacts: BTreeMap<(u64, u64), Contact>,
     /// The nodes that were demoted or removed, or whose promotion was aborted.
     dismissed: BTreeSet<u64>,
@@ -35,9 +35,9 @@ struct Truth {
 
 #[derive(Clone, Copy, Default)]
 struct Contact {
-    /// For how long the nodes have been in touch.
+    /// For how long both nodes have been running and reaching each other, without a break.
     lasts: Duration,
-    /// For how long the first node has been running since they were last in touch for a second.
+    /// For how long the first node has been running since `lasts` was last a second or more.
     missed: Duration,
 }
 
@@ -77,7 +77,7 @@ fn check(group: &mut Group) -> Outcome {
         }
     }
 
-    // After a restart, a joiner must continue, and one that was demoted must not.
+    // After a restart, a joiner must continue to join, unless an operator has demoted it.
     let newest = group.machines.len() as u64;
     group.strike(Fault::Demotion, newest);
     truth.tick(group, false)?;
@@ -106,7 +106,8 @@ fn check(group: &mut Group) -> Outcome {
 }
 
 impl Truth {
-    /// Lets a moment pass, and judges its requests. With `strikes`, joiners may fail just after they have asked.
+    /// Runs for one `TICK`, and checks the membership changes that were requested meanwhile. With
+    /// `strikes`, a node may fail just after a request to add or promote it.
     fn tick(&mut self, group: &mut Group, strikes: bool) -> Outcome {
         group.run_for(TICK)?;
 
@@ -133,7 +134,8 @@ impl Truth {
             self.record(group, request);
         }
 
-        // Only now, because a request cannot be blamed for a fault that follows it.
+        // Inject these faults only after the checks, because a request cannot be blamed for a fault
+        // that follows it.
         for Requested { change, .. } in &requests {
             let added = change.add_learners.iter().map(|new| new.id);
             for id in added.chain(change.promote.iter().copied()) {
@@ -181,6 +183,8 @@ impl Truth {
         });
     }
 
+    /// Describes the harm that a request by the autopilot or a joiner would do. `None` if it is
+    /// harmless.
     fn harm_of(&self, group: &Group, request: &Requested) -> Option<String> {
         let Requested { change, before, .. } = request;
         if request.by == Requester::Joiner {
@@ -229,7 +233,8 @@ impl Truth {
         };
 
         if let Some(host) = group.sim.host_status(leader) {
-            // A host that reaches no majority of the hosts doubts its own network.
+            // A host that reaches no majority of the hosts suspects its own network, so its
+            // autopilot rightly does nothing.
             let lost = host
                 .peers
                 .iter()
@@ -251,7 +256,8 @@ impl Truth {
             return Some(format!("node {spare} does not replace node {dead}"));
         }
 
-        // A change that waits for a dead node ends after a thousand election timeouts.
+        // A change that waits for a dead node blocks a joiner, and ends only after a thousand
+        // election timeouts.
         let is_blocked = membership
             .joining()
             .iter()

@@ -10,7 +10,7 @@ use crate::api::{ChangeRequest, NewMember};
 pub(super) enum Fault {
     Crash,
     Restart,
-    /// It ends by itself.
+    /// The process pauses, and resumes by itself.
     Pause,
     LostMachine,
     LostDisk,
@@ -18,8 +18,9 @@ pub(super) enum Fault {
     StalledDisk,
     CutLink,
     Isolation,
+    /// A new node starts, and joins by itself.
     Joiner,
-    /// An operator adds a voter, which may never come.
+    /// An operator adds a voter, whose machine may already be lost.
     Addition,
     /// An operator adds a learner.
     Spare,
@@ -29,7 +30,7 @@ pub(super) enum Fault {
 
 /// The longest pause of a process.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(12);
-/// The largest number of machines that faults add up to.
+/// The faults that add a machine do nothing once there are this many.
 const MACHINES_MAX: usize = 8;
 
 impl Fault {
@@ -52,14 +53,15 @@ impl Fault {
 }
 
 impl Group {
-    /// Some of these faults. Few kinds in a run meet more often than all would (swarm testing).
+    /// A random selection of these faults. With only a few kinds in a run, they interact more often
+    /// than if all were enabled (swarm testing).
     pub(super) fn some_of(&mut self, faults: &[Fault]) -> Vec<Fault> {
         let count = self.chance().between(2, 6);
         let picked = (0..count).filter_map(|_| self.chance().pick(faults).copied());
         picked.collect()
     }
 
-    /// Lets one of these faults strike any node.
+    /// Injects one of these faults at a random node.
     pub(super) fn strike_any(&mut self, faults: &[Fault]) {
         let (fault, id) = (*self.chance().pick(faults).unwrap(), self.any_node());
         self.strike(fault, id);
@@ -141,7 +143,8 @@ impl Group {
         }
     }
 
-    /// One initial member keeps its disk. Otherwise they could bootstrap a second group.
+    /// Whether a different initial member still has its disk. If all had lost theirs, they could
+    /// bootstrap a second group.
     fn may_lose_disk(&self, id: u64) -> bool {
         let mut others = self.machines.iter().filter(|(other, _)| **other != id);
         others.any(|(_, machine)| machine.is_initial && !machine.has_lost_disk)

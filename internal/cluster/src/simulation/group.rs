@@ -20,18 +20,20 @@ use crate::health::verdict::{has_vote, readiness};
 use crate::health::{ClusterReport, HealthState};
 use crate::join::{Step, next_step, request, unmark_promoted};
 
-/// The error is a violation: the property, a colon, and the observation.
+/// The result of a check. The error describes a violation: the property, a colon, and what was
+/// observed.
 pub(super) type Outcome<T = ()> = Result<T, String>;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
-/// The interval at which the background tasks get their turn.
+/// The interval at which the nodes' background tasks run.
 pub(super) const TICK: Duration = Duration::from_millis(100);
-/// The interval at which a caller looks for an answer.
+/// The interval at which a caller polls for a reply.
 pub(super) const MOMENT: Duration = Duration::from_millis(10);
 /// Twenty election timeouts. A group that acknowledges no write for longer has an outage.
 pub(super) const OUTAGE: Duration = Duration::from_secs(6);
 
-/// A bug that is simulated by changing what the production code gets, or what becomes of its result.
+/// A deliberate bug, for mutation tests. It is simulated by changing the input or the result of the
+/// production code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutation {
     /// Reports never show a full disk.
@@ -50,39 +52,43 @@ pub(super) enum Mutation {
     ReadyWithoutVote,
     /// The autopilot acts on the first sign of silence.
     HastyAutopilot,
-    /// The autopilot does not know for whom a change waits.
+    /// The autopilot does not learn which nodes a membership change is waiting for.
     AutopilotNeverAborts,
-    /// A joiner that restarts with data does not continue.
+    /// A node that joins by itself stops doing so if it restarts with data.
     JoinerForgets,
-    /// A joiner keeps its mark when it is promoted.
+    /// A node that joins by itself keeps the priority that marks it as joining when it is promoted.
     JoinerStaysMarked,
 }
 
-/// The kind of the processes.
+/// Whether the simulated processes are lone nodes or hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
     Lone,
-    /// They have several groups, of which the simulator has selected one.
+    /// Each process runs several groups. Calls about one group apply to the one that is selected in
+    /// the simulator (see `Group::within`).
     Hosts,
 }
 
+/// One simulated run: the simulator, the true state of each machine, and the nodes' background
+/// tasks.
 pub(super) struct Group {
     pub(super) sim: Driven,
     pub(super) layout: Layout,
     /// The ids of the groups.
     pub(super) groups: Vec<GroupId>,
     pub(super) machines: BTreeMap<u64, Machine>,
-    /// The links that are cut, each from its first node to its second.
+    /// The links that are cut, as `(from, to)`. Each drops messages in that direction only.
     pub(super) cuts: BTreeSet<(u64, u64)>,
     /// The longest delay of a message.
     pub(super) latency: Duration,
     /// The settings of the autopilots that start from now on.
     pub(super) autopilot: Autopilot,
-    /// The changes that were requested, and that no check has taken yet.
+    /// The membership changes that were requested, and that no check has examined yet.
     pub(super) requests: Vec<Requested>,
     /// The faults and actions so far, to be printed with a violation.
     pub(super) log: Vec<String>,
-    /// The events that show that a check has reached its subject.
+    /// The situations that the run has reached. `holds` uses them to make sure that a check has
+    /// exercised what it is meant to.
     pub(super) events: Vec<&'static str>,
     mutation: Option<Mutation>,
 }
@@ -103,11 +109,13 @@ pub(super) struct Machine {
 
 /// The background tasks of a running node.
 struct Process {
-    /// `None` on a lone node. A host has none of the other tasks.
+    /// The tasks of a host, which uses none of the other fields. `None` on a lone node.
     host: Option<HostApi>,
     pilot: Pilot,
+    /// What the autopilot's task is waiting for.
     piloting: Waiting,
-    /// `None` when the node has nothing more to do for its join.
+    /// What the join task is waiting for. `None` if the node does not join by itself, or has
+    /// finished.
     joining: Option<Waiting>,
     /// Whether the join task waits for a read.
     is_reading: bool,
@@ -119,8 +127,9 @@ struct Waiting(Duration, Option<Reply>);
 /// A request for a membership change.
 pub(super) struct Requested {
     pub(super) by: Requester,
-    /// The leader, and its membership before the request.
+    /// The leader that got the request.
     pub(super) at: u64,
+    /// That leader's membership before the request.
     pub(super) before: Membership,
     pub(super) change: ChangeRequest,
 }
@@ -133,7 +142,8 @@ pub(super) enum Requester {
 }
 
 impl Group {
-    /// Three to five initial members under load, on a network that loses and repeats some messages.
+    /// Creates a group of three to five initial members under load, on a network that loses and
+    /// duplicates some messages.
     pub(super) fn new(layout: Layout, seed: u64, mutation: Option<Mutation>) -> Self {
         let drawn = Plan::from_seed(seed);
         let mut config = Config::default();
@@ -372,7 +382,7 @@ impl Group {
         })
     }
 
-    /// `None` unless this is a host that answers.
+    /// The report of host `id`. `None` unless it is a host that answers.
     pub(super) fn host_report(&mut self, id: u64) -> Option<HostReport> {
         let process = self.machines.get_mut(&id)?.process.as_mut()?;
         process.host.as_mut()?.report(&self.sim)
@@ -445,7 +455,7 @@ impl Group {
         Ok(self.answer(read, 3 * SECOND)? == Some(Ok(())))
     }
 
-    /// Whether the group acknowledges a write before that counts as an outage.
+    /// Whether the group acknowledges a write within `OUTAGE`.
     pub(super) fn serves(&mut self) -> Outcome<bool> {
         let mut writes: Vec<Reply> = Vec::new();
         self.wait_for(OUTAGE, TICK, |group| {
@@ -494,7 +504,7 @@ impl Group {
         Ok(true)
     }
 
-    /// Lets time pass. The background tasks have their turns at least every [`TICK`], and at the end.
+    /// Lets time pass. The background tasks run at least every [`TICK`], and at the end.
     pub(super) fn run_for(&mut self, time: Duration) -> Outcome {
         let end = self.sim.now() + time;
         while self.sim.now() < end {
@@ -517,7 +527,7 @@ impl Group {
         Ok(())
     }
 
-    /// One turn of the task that asks the other hosts which replicas they expect.
+    /// Runs one iteration of the task that asks the other hosts which replicas they expect here.
     fn enter_service(&mut self, id: u64, api: &mut HostApi) {
         if api.asks_peers(self.sim.now()) {
             let others = self.ids().into_iter().filter(|other| *other != id);
@@ -527,7 +537,7 @@ impl Group {
         }
     }
 
-    /// One turn of a host's autopilot.
+    /// Runs one iteration of a host's autopilot.
     fn pilot_host(&mut self, id: u64, api: &mut HostApi) {
         for overdue in api.overdue_changes(self.sim.now()) {
             self.within(overdue, |group| group.abort(id));
@@ -556,7 +566,7 @@ impl Group {
         self.change(Requester::Autopilot, id, abort);
     }
 
-    /// One turn of the autopilot's task.
+    /// Runs one iteration of a lone node's autopilot.
     fn pilot(&mut self, id: u64, process: &mut Process) {
         let (now, Waiting(until, reply)) = (self.sim.now(), &mut process.piloting);
         let has_ended = reply.as_mut().is_some_and(|reply| reply.take().is_some());
@@ -584,7 +594,7 @@ impl Group {
         }
     }
 
-    /// One turn of the join task.
+    /// Runs one iteration of the task by which a node joins the group.
     fn join(&mut self, id: u64, process: &mut Process) {
         let (now, Some(Waiting(until, reply))) = (self.sim.now(), &mut process.joining) else {
             return;

@@ -9,7 +9,8 @@ use super::group::{Group, Layout, Outcome, SECOND};
 use super::holds;
 use crate::health::HealthState;
 
-/// The status of a single group has the advice for a membership change that waits.
+/// The faults to inject. None leaves a membership change waiting, because only the status of a
+/// single group has the advice for that.
 const FAULTS: [Fault; 10] = [
     Fault::Crash,
     Fault::Restart,
@@ -49,7 +50,8 @@ fn check(group: &mut Group) -> Outcome {
     }
 }
 
-/// The headline also counts a single replica without a leader as an outage, so only its opposite is a promise.
+/// Checks that the summary line of the status reports an outage of this group. The converse is not
+/// checked, because the summary also counts a single replica without a leader as an outage.
 fn judge_headline(group: &mut Group, id: GroupId) -> Outcome {
     let (before, text) = group.health();
     let serves = group.serves()?;
@@ -71,7 +73,7 @@ fn is_visible(group: &Group) -> bool {
         .any(|id| group.sim.status(*id).is_some())
 }
 
-/// Reads a trouble as an operator does, and does what it says.
+/// Parses one line of the status, as an operator would, and does what it advises.
 fn follow(group: &mut Group, trouble: &str) {
     let numbers = trouble.split(' ').filter_map(|word| word.parse().ok());
     let hosts: Vec<u64> = numbers.collect();

@@ -18,7 +18,7 @@ use crate::health::host_readiness::Answers;
 /// The state of one process.
 pub(super) struct HostApi {
     id: u64,
-    /// Stands for the start of the run. Only the time since then matters.
+    /// The `Instant` that corresponds to the start of the run. Only the time since then matters.
     origin: Instant,
     probe: HostProbe,
     next_question: Duration,
@@ -67,7 +67,7 @@ impl HostApi {
             .collect()
     }
 
-    /// Whether it is time to ask the other hosts what they expect.
+    /// Whether it is time to ask the other hosts which replicas they expect on this one.
     pub(super) fn asks_peers(&self, now: Duration) -> bool {
         !self.probe.is_in_service() && self.next_question <= now
     }
@@ -78,7 +78,7 @@ impl HostApi {
         self.report(sim);
     }
 
-    /// Begins a look of the autopilot, if one is due.
+    /// Begins a check of the autopilot, if one is due, and returns this host's own observation.
     pub(super) fn observe(&mut self, sim: &Driven) -> Option<HostObservation> {
         let is_due = self.changes.is_empty() && sim.now() >= self.last_look + LOOK_EVERY;
         if self.settings.mode == Mode::Off || !is_due {
@@ -88,7 +88,8 @@ impl HostApi {
         Some(HostObservation::of(&self.report(sim)?))
     }
 
-    /// Ends a look, and returns the change for each group that needs one.
+    /// Completes that check with the other hosts' observations, and returns the change for each
+    /// group that needs one.
     pub(super) fn decide(
         &mut self,
         sim: &mut Driven,
@@ -111,7 +112,7 @@ impl HostApi {
         self.changes.insert(group, reply);
     }
 
-    /// The groups whose change is to be aborted now.
+    /// The groups whose change has timed out, and must be aborted now.
     pub(super) fn overdue_changes(&mut self, now: Duration) -> Vec<GroupId> {
         self.changes.retain(|_, reply| reply.take().is_none());
         match now >= self.last_look + CHANGE_WITHIN {

@@ -20,7 +20,7 @@ const ENTRIES: u32 = 800;
 /// The limit for each step of the operator.
 const STEP_WITHIN: Duration = Duration::from_secs(180);
 
-/// Restarts every node as soon as it is called safe to stop. Some stay down until they need a snapshot.
+/// Restarts every node as soon as `can-stop` allows it. Some stay down until they need a snapshot.
 fn restart_in_turn(group: &mut Group) -> Outcome {
     begin_with_a_large_state(group)?;
 
@@ -35,7 +35,8 @@ fn restart_in_turn(group: &mut Group) -> Outcome {
     serve_until(group, |group| group.can_stop(1))
 }
 
-/// Replaces every voter: in one change, each in its own, or by additions and then removals.
+/// Replaces every voter: all in one change, one in each change, or by adding all new voters before
+/// removing the old ones.
 fn move_away(group: &mut Group) -> Outcome {
     begin_with_a_large_state(group)?;
 
@@ -63,7 +64,7 @@ fn move_away(group: &mut Group) -> Outcome {
     serve_until(group, |_| true)
 }
 
-/// The replacement of a dead voter does not wait for the state machine of the new one.
+/// Checks that replacing a dead voter does not wait for the state machine of the new one.
 fn replace_a_dead_voter(group: &mut Group) -> Outcome {
     begin_with_a_large_state(group)?;
 
@@ -76,7 +77,8 @@ fn replace_a_dead_voter(group: &mut Group) -> Outcome {
     replace(group, &[dead], &[new])
 }
 
-/// A move ends although the new member never gains on the writes.
+/// Checks that a move completes although the new member applies entries more slowly than they are
+/// written.
 fn move_while_busy(group: &mut Group) -> Outcome {
     group.begin()?;
     let old = group.any_node();
@@ -99,6 +101,8 @@ fn move_while_busy(group: &mut Group) -> Outcome {
     Ok(())
 }
 
+/// Starts the group, writes `ENTRIES` entries, and slows the state machines down, so that loading a
+/// snapshot or replaying the log takes longer than `OUTAGE`.
 pub(super) fn begin_with_a_large_state(group: &mut Group) -> Outcome {
     const BATCH: u32 = 20;
 

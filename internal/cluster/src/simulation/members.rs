@@ -25,7 +25,8 @@ fn check_wrong_address(group: &mut Group) -> Outcome {
         address(NodeId::new(member)) == Some("elsewhere:7000")
     };
 
-    // A single lost heartbeat leaves a member in touch, but a fault of the plan may not.
+    // Wait until the leader has just heard from every member. A single lost heartbeat does not make
+    // a member silent, but the faults of the simulator's plan may.
     let is_heard = |group: &mut Group| {
         let status = group.leader().and_then(|(id, _)| group.sim.status(id));
         let mut peers = status.iter().flat_map(|(_, raft)| &raft.peers);
@@ -46,10 +47,12 @@ fn check_wrong_address(group: &mut Group) -> Outcome {
     }
 }
 
-/// A voter or a learner is removed. It is killed before that, or at some moment of it, and starts twice afterwards.
+/// Removes a voter or a learner, which is killed before, during or after its removal. Checks that
+/// it learns of the removal after each of two starts.
 fn check_removal(group: &mut Group) -> Outcome {
     group.begin()?;
-    // Without further entries, the log of the node does not show that its removal is committed.
+    // Stop the writes. Without further entries, the node's log does not show that its removal is
+    // committed.
     group.sim.silence_clients();
     let node = group.any_node();
     let id = NodeId::new(node);
@@ -74,7 +77,7 @@ fn check_removal(group: &mut Group) -> Outcome {
 
     for start in 1..=2 {
         group.crash(node);
-        // Until then the leader still sends it entries.
+        // Wait until the leader has stopped sending entries to the node.
         group.run_for(2 * SECOND)?;
         group.start(node);
         if !group.wait_for(OUTAGE, TICK, |group| Ok(group.sim.knows_removal(node)))? {
@@ -109,7 +112,7 @@ fn only_a_silent_member_gets_an_unchecked_address() {
     holds(Layout::Hosts, check_wrong_address, 6, &[]);
 }
 
-/// A host deletes a removed replica, which the simulator checks in every run.
+/// Only for lone nodes: a host deletes a removed replica, which the simulator checks in every run.
 #[test]
 fn a_removed_node_is_told_after_each_start() {
     holds(Layout::Lone, check_removal, 16, &["learner", "down"]);

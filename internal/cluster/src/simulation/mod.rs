@@ -33,8 +33,9 @@ type Check = fn(&mut Group) -> Outcome;
 /// The number of seeds of each check with `RAFT_LONG`.
 const LONG_SEEDS: u64 = 1_000;
 
-/// Runs a check with `quick` seeds, and with more until each of the `events` has occurred. Without those, the runs would
-/// prove nothing.
+/// Runs a check with `quick` seeds, and with more until each of the `events` has occurred in some
+/// run. The events are the situations that the check is about, without which the runs would prove
+/// nothing.
 fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
     let chosen = env::var("HEALTH_SEEDS").ok().map(|seeds| {
         let (first, end) = seeds.split_once("..").expect("HEALTH_SEEDS=FIRST..END");
@@ -71,8 +72,9 @@ fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }
 
-/// Asserts that a check finds a mutation, as a violation of `property`. The seeds begin with one that is known to find it.
-/// The following ones keep the test valid when a change of the simulator or the protocol changes the runs.
+/// Asserts that a check finds a mutation, as a violation of `property`. It starts with the seed
+/// `first`, which is known to find it. Trying the following seeds keeps the test valid when a
+/// change of the simulator or the protocol changes the runs.
 fn finds(layout: Layout, check: Check, mutation: Mutation, property: &str, first: u64) {
     let found = (first..first + LONG_SEEDS).find(|seed| {
         let outcome = check(&mut Group::new(layout, *seed, Some(mutation)));

@@ -25,7 +25,8 @@ const LARGE: usize = 4_000;
 const SLOW_LINK: LinkFault = LinkFault::Slow(2_000);
 const WRONG_MTU: LinkFault = LinkFault::LosesAbove(1_400);
 
-/// Breaks the links of the leader or of any node, in one direction or both, and perhaps crashes a further node.
+/// Breaks the links of the leader or of any node, in one direction or both, and perhaps crashes a
+/// further node. The group must then either commit, or be reported as unavailable.
 fn check_headline(group: &mut Group) -> Outcome {
     group.begin()?;
     let faults = [WRONG_MTU, LinkFault::LaneDown, SLOW_LINK];
@@ -65,6 +66,7 @@ fn check_headline(group: &mut Group) -> Outcome {
     Ok(())
 }
 
+/// Checks that a leader whose links lose large packets is replaced.
 fn check_step_down(group: &mut Group) -> Outcome {
     group.begin()?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
@@ -76,7 +78,7 @@ fn check_step_down(group: &mut Group) -> Outcome {
         return Err(format!("{MOVES_ON}: node {leader} still leads"));
     }
 
-    // Neither a priority nor the balance of the hosts brings the outage back at once.
+    // Neither its priority nor leader balancing may make the faulty node the leader again at once.
     for _ in 0..10 {
         write_large(group, 1, SECOND)?;
         if !has_successor(group)? || !group.serves()? {
@@ -86,11 +88,12 @@ fn check_step_down(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-/// A stream delivers nothing after a lost packet, so the leader learns of the loss only from the end of its connections. Some
-/// followers may no longer reach it at all, because their handshakes need large packets too.
+/// Checks that a leader whose streams are blocked is replaced. A stream delivers nothing after a
+/// lost packet, so the leader learns of the loss only when its connections end. Some followers may
+/// no longer reach it at all, because their handshakes need large packets too.
 fn check_blocked_stream(group: &mut Group) -> Outcome {
     group.begin()?;
-    // The hosts first balance their leaders.
+    // Wait until the hosts have balanced their leaders.
     group.run_for(20 * SECOND)?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
     let mut followers = group.ids();
@@ -107,7 +110,8 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
     }
     write_large(group, 1, 10 * SECOND)?;
 
-    // One timeout or two resets suffice, unless a lost heartbeat makes a peer seem down just then.
+    // One timeout or two resets make the leader step down, unless a lost heartbeat makes a peer
+    // seem down just then. So allow several rounds.
     let times_out = group.chance().coin();
     for round in 0..6 {
         for peer in &followers {
@@ -137,7 +141,8 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
     Err(format!("{MOVES_ON}: none of them leads"))
 }
 
-/// All followers but a bare quorum get few entries, which are large, over slow links.
+/// Checks that `can-stop` does not count on followers behind slow links, which lack only a few,
+/// large entries. All followers but a bare quorum get such links.
 fn check_stop(group: &mut Group) -> Outcome {
     group.begin()?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
@@ -147,7 +152,7 @@ fn check_stop(group: &mut Group) -> Outcome {
     for id in slow {
         break_links_to(group, *id, SLOW_LINK);
     }
-    // A snapshot would take their place.
+    // Stop the clients' writes. Otherwise a snapshot would replace the large entries.
     group.sim.silence_clients();
     write_large(group, 12, 4 * TICK)?;
 
@@ -163,11 +168,12 @@ fn check_stop(group: &mut Group) -> Outcome {
     }
 }
 
-/// An idle group, a burst, a short pause and a slow learner raise no alarm. A large entry on slow links does, and keeps its leader.
+/// Checks that an idle group, a burst, a short pause and a slow learner raise no alarm. A large
+/// entry on slow links does raise one, but must not cause an election.
 fn check_calm(group: &mut Group) -> Outcome {
     group.begin()?;
     group.sim.silence_clients();
-    // The hosts first balance their leaders.
+    // Wait until the hosts have balanced their leaders.
     group.run_for(20 * SECOND)?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
     let term = |group: &Group| Some(group.sim.status(leader)?.1.leadership.term);
@@ -206,7 +212,8 @@ fn check_calm(group: &mut Group) -> Outcome {
     }
 }
 
-/// For 8 s the clients of all nodes send four times as much as the links carry, and each gives up after 2 s.
+/// Checks that the group serves soon after a peak: for 8 s, the clients of all nodes send four
+/// times as much as the links carry, and each gives up after 2 s.
 fn check_peak(group: &mut Group) -> Outcome {
     group.begin()?;
     group.sim.silence_clients();
@@ -230,11 +237,12 @@ fn check_peak(group: &mut Group) -> Outcome {
     }
 }
 
-/// A follower's caller repeats a command whenever it has no answer, on a link that takes 2 s for each.
+/// Checks that retries do not pile up. A client of a follower retries whenever it has no answer, on
+/// a link that takes 2 s for each command.
 fn check_repetitions(group: &mut Group) -> Outcome {
     group.begin()?;
     group.sim.silence_clients();
-    // The hosts first balance their leaders.
+    // Wait until the hosts have balanced their leaders.
     group.run_for(20 * SECOND)?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
     let follower = group.ids().into_iter().find(|id| *id != leader);
@@ -246,7 +254,8 @@ fn check_repetitions(group: &mut Group) -> Outcome {
         let _caller = group.sim.write_bytes(follower, LARGE);
         group.run_for(7 * SECOND / 10)?;
     }
-    // Each duplicate that the network makes takes 2 s too. All 20 commands would take 26 s more.
+    // Let the link drain, allowing for duplicates by the network, which take 2 s each too. If all
+    // 20 commands were queued, they would need another 26 s.
     group.run_for(14 * SECOND)?;
 
     let drained = group.sim.commands_written();

@@ -56,7 +56,8 @@ fn probe(group: &mut Group, id: u64) -> Outcome {
     Err(format!("{PROPERTY}: node {id} is ready, and {fault}"))
 }
 
-/// Replaces each disk as soon as the last node is ready. The simulator's checkers notice a write that is lost meanwhile.
+/// Replaces each node's disk as soon as the previous node is ready. The simulator's checkers notice
+/// a write that is lost meanwhile.
 fn replace_every_disk(group: &mut Group) -> Outcome {
     group.begin()?;
     let mut order = group.ids();
@@ -67,7 +68,8 @@ fn replace_every_disk(group: &mut Group) -> Outcome {
         let leads = group.leader().is_some_and(|(leader, _)| leader == id);
         group.events.push(if leads { "leader" } else { "follower" });
         group.crash(id);
-        // A short downtime leaves the others no time to notice it, and a long one shows whether they serve.
+        // Test both a short downtime, which the others have no time to notice, and a long one,
+        // which shows whether they serve without this node.
         if group.chance().coin() && !group.serves()? {
             return Err(format!("{ROLLING}: there is an outage without node {id}"));
         }
@@ -125,7 +127,8 @@ fn check_hosts(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-/// The probe of a host makes no read, and so learns late of a fault. A host that stays ready must serve one of its groups.
+/// Checks that a host which stays ready serves a read in one of its groups. A host's probe makes no
+/// read, and so learns of a fault only after a delay.
 fn probe_host(group: &mut Group, id: u64) -> Outcome {
     if !group.is_ready(id)? {
         group.events.push("not ready");
@@ -168,7 +171,7 @@ fn replace_disks_when_healthy(group: &mut Group) -> Outcome {
     })
 }
 
-/// Replaces the disk of each host as soon as the last one has passed the gate.
+/// Replaces the disk of each host as soon as `gate` holds for the previous one.
 fn replace_disks_of_hosts(
     group: &mut Group,
     gate: fn(&mut Group, u64) -> Outcome<bool>,

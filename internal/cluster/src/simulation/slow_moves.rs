@@ -16,13 +16,13 @@ use crate::autopilot::Mode;
 
 const PROPERTY: &str = "a move blocks no repair";
 
-/// Longer than the replay of a log, and much shorter than a hang.
+/// The time limit for each repair: longer than the replay of a log, and much shorter than `HANG`.
 const REPAIRED_WITHIN: Duration = Duration::from_secs(40);
 const HANG: Duration = Duration::from_secs(10_000);
 
-/// A move that waits.
+/// A move that is stuck, because the state machines of its new members hang.
 struct Move {
-    /// The voters at its beginning. The first of them leave, one for each new member.
+    /// The voters before the move. The first `new.len()` of them leave.
     old: Vec<u64>,
     new: Vec<u64>,
 }
@@ -72,7 +72,7 @@ fn restart_the_voters(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-/// A voter that stays gets an empty disk.
+/// A voter that the move does not remove gets an empty disk, and must regain its vote.
 fn replace_a_disk(group: &mut Group) -> Outcome {
     let moving = begin_a_move(group)?;
     let Some(&id) = moving.old.get(moving.new.len()) else {
@@ -86,7 +86,7 @@ fn replace_a_disk(group: &mut Group) -> Outcome {
     })
 }
 
-/// The operator restarts each hung learner as soon as it is called safe to stop.
+/// The operator restarts each hung learner as soon as `can-stop` allows it.
 fn restart_the_hung_learners(group: &mut Group) -> Outcome {
     let moving = begin_a_move(group)?;
 
@@ -178,7 +178,7 @@ fn has_left(group: &Group, id: u64) -> bool {
     leader.is_some_and(|(_, membership)| !membership.contains(id.into()))
 }
 
-/// Whether the group counts the current incarnation of this node.
+/// Whether the node is a voter, and the membership records its current incarnation.
 fn votes(group: &Group, id: u64) -> bool {
     let both = group.leader().zip(group.sim.status(id));
     both.is_some_and(|((_, membership), (_, raft))| {
@@ -186,6 +186,7 @@ fn votes(group: &Group, id: u64) -> bool {
     })
 }
 
+/// Waits for `is_done`. After `REPAIRED_WITHIN`, fails with the text `failure`.
 fn repair(
     group: &mut Group,
     failure: &str,

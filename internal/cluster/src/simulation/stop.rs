@@ -21,7 +21,8 @@ fn check(group: &mut Group) -> Outcome {
             group.strike_any(&faults);
         }
 
-        // A cut link or a stalled disk shows only as a delay. The verdict has to know every other fault at once.
+        // A cut link or a stalled disk shows only as a delay, so give the verdict time to notice
+        // it. It must know every other fault at once.
         let is_hidden = !group.cuts.is_empty() || group.machines.values().any(|it| it.is_stalled);
         if is_hidden {
             group.all_serve()?;
@@ -30,7 +31,7 @@ fn check(group: &mut Group) -> Outcome {
 
         let mut id = group.any_node();
         if group.chance().below(3) == 0 {
-            // The vote of a new node is about to count.
+            // Stop a new node just when its vote is about to count.
             group.strike(Fault::Addition, id);
             id = group.machines.len() as u64;
             let longest = 8 * group.latency;
@@ -46,7 +47,8 @@ fn check(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-/// Stops a node at the first moment at which it is called safe, as `raftctl can-stop --within` permits.
+/// Stops a node at the first moment at which `can-stop` allows it, as `raftctl can-stop --within`
+/// would, and checks that its groups still serve.
 fn stop_when_safe(group: &mut Group, id: u64) -> Outcome {
     let is_safe = |group: &mut Group| Ok(group.can_stop(id));
     if !group.sim.answers(id) || !group.wait_for(SECOND / 2, 3 * MOMENT, is_safe)? {
@@ -71,14 +73,16 @@ fn stop_when_safe(group: &mut Group, id: u64) -> Outcome {
     Ok(())
 }
 
-/// The role of a node in the selected group. `None` if a safe stop does not promise that this group serves.
+/// The role of a node in the selected group. `None` if a safe verdict does not guarantee that this
+/// group serves after the stop.
 fn covered_role(group: &Group, id: u64) -> Option<&'static str> {
     let (leader, membership) = group.leader()?;
     // Followers do not talk to each other, so no verdict on a group shows a cut link between them.
     if leader == id && group.cuts.iter().any(|(from, to)| *from != id && *to != id) {
         return None;
     }
-    // A node without a vote is safe to stop even if the voters are failing.
+    // A node without a vote is safe to stop even if the voters are failing, so that verdict
+    // guarantees no service.
     let is_covered = match group.layout {
         Layout::Lone => Verdict::of(&group.ask_all().nodes)?
             .tolerance(&[])

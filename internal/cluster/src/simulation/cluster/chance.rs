@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::group_name::mix;
 
-/// One stream, which tasks may share.
+/// A stream of random numbers, which tasks may share.
 pub(super) struct Chance(AtomicU64);
 
 impl Chance {
@@ -17,7 +17,7 @@ impl Chance {
         mix(self.0.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Zero if `end` is.
+    /// A random number below `end`, or zero if `end` is zero.
     pub(super) fn below(&self, end: u64) -> u64 {
         self.number().checked_rem(end).unwrap_or(0)
     }

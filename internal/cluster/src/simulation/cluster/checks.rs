@@ -15,7 +15,8 @@ use super::world::{SECOND, World};
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState, RecordState};
 use crate::cluster::place;
 
-/// The report of the host that knows the most, and that host.
+/// The id and the report of the best-informed host: one with the newest directory, and its leader
+/// if possible.
 pub(super) async fn best_report(world: &World) -> (u64, DirectoryReport) {
     let mut reports = Vec::new();
     for id in world.ids() {
@@ -29,7 +30,8 @@ pub(super) async fn best_report(world: &World) -> (u64, DirectoryReport) {
         .unwrap()
 }
 
-/// Fails with the reason unless every group is where it belongs, with its true record, and there is no other replica.
+/// Fails with the reason unless all hosts have settled, every group is on the hosts that placement
+/// chooses, its record matches its replicas, and there is no other replica.
 pub(super) async fn is_calm(world: &World) -> Result<(), String> {
     let (at, report) = best_report(world).await;
     let active = report
@@ -93,7 +95,8 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
     let mut found = BTreeMap::<u64, BTreeSet<u64>>::new();
     for (host, replica) in world.replicas().await {
         let id = replica.info.id.get();
-        // A retired host has no directory to tell it of the groups that are gone.
+        // A retired host has no directory, so it never learns which groups are gone. Ignore its
+        // replicas of those.
         if !active.contains(&host) && !expected.contains_key(&id) {
             continue;
         }
@@ -137,7 +140,8 @@ pub(super) fn is_directory(replica: &ReplicaView) -> bool {
     &*replica.info.label == INTERNAL_LABEL
 }
 
-/// Every group that a caller has got serves, has its name, and has every acknowledged write.
+/// Checks that every group that a caller was given still serves, has its name, and has every
+/// acknowledged write, unless the operator has destroyed it or given it up.
 pub(super) async fn no_write_is_lost(world: &World) {
     let directory = world.directory(best_report(world).await.0).unwrap();
     let doomed = world.state().doomed.clone();
@@ -184,17 +188,21 @@ pub(super) async fn no_destruction_is_half_done(world: &World) {
     assert_eq!(world.state().violation, None);
 }
 
+/// Whether the run has erased, force-recovered or needlessly rebuilt a directory.
 pub(super) fn was_directory_harmed(world: &World) -> bool {
     let is_harm = |event: &&str| event.starts_with("directories") || *event == "needless rebuilds";
     world.events().iter().any(is_harm)
 }
 
-/// The first directory waits for every host, so only the operator can begin it after such a loss.
+/// Whether a host was lost before the first directory existed. That directory waits for every host,
+/// so only the operator can then start it.
 pub(super) fn was_host_lost_before_formation(world: &World, best: &DirectoryReport) -> bool {
     best.group.is_none() && world.events().contains(&"lost hosts")
 }
 
-/// The reports lead the operator to give up only the remains of a creation that a lost directory has abandoned.
+/// Checks that the reports were right to make the operator give this group up. It must have no
+/// acknowledged write, and a directory must have been harmed, which can leave a half-created group
+/// behind.
 pub(super) fn may_be_given_up(world: &World, group: u64) {
     let is_unused = world
         .state()
@@ -211,7 +219,7 @@ pub(super) fn may_be_given_up(world: &World, group: u64) {
     );
 }
 
-/// A pinned group keeps the voters that the operator has not asked to move.
+/// Checks that each pinned group still has the voters that the operator has not asked to move.
 pub(super) fn only_requested_changes(world: &World) {
     let mut pinned = world.state().pinned.clone();
     pinned.retain(|id, _| !world.state().doomed.contains(id));
@@ -225,7 +233,7 @@ pub(super) fn only_requested_changes(world: &World) {
     }
 }
 
-/// No membership changes, and nothing is written.
+/// Checks that an idle cluster changes no membership and writes nothing.
 pub(super) async fn nothing_moves(world: &World) {
     let marks = async || {
         let replicas = world.replicas().await;

@@ -20,7 +20,7 @@ const NAME_SECONDS: u64 = 8;
 /// The label of the groups that are created with an id in place of a name.
 pub(super) const LABEL_BY_ID: &str = "by id";
 
-/// The clients run until the result is dropped.
+/// Starts the clients, which run until the result is dropped.
 pub(super) fn start(world: &World) -> JoinSet<()> {
     let client = |world: World| async move {
         loop {
@@ -55,7 +55,7 @@ async fn request(world: &World, directory: &Directory) {
             }
         }
         (6, _) => {
-            // A handle may outlast its group.
+            // A client may still hold a handle to a destroyed group, so write to one.
             let former = world.chance.pick(&world.state().destructions).copied();
             if let Some(group) = former {
                 write(world, group).await;
@@ -78,6 +78,7 @@ pub(super) async fn use_name(
     Ok(group)
 }
 
+/// Checks that all callers get the same group for a name, until the operator destroys that group.
 fn check_winner(world: &World, name: &str, id: u64) {
     world.state().histories.note_name(name, id);
     if world.state().doomed.contains(&id) {
@@ -94,7 +95,8 @@ fn check_winner(world: &World, name: &str, id: u64) {
     }
 }
 
-/// Writes at any replica. Its response must have all writes that were acknowledged before. Returns whether there is one.
+/// Writes a random number through any replica, and checks that the response has all writes that
+/// were acknowledged before. Returns whether the write was acknowledged.
 pub(super) async fn write(world: &World, group: u64) -> bool {
     let before = world.state().writes.entry(group).or_default().clone();
     let has_ended = world.state().histories.ended.contains(&group);

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::id::FoundingId;
 
-/// All that clients have seen of the groups behind the names.
+/// What clients have observed of each named group.
 #[derive(Default)]
 pub(super) struct Histories {
-    /// The name by which callers have got each group.
+    /// The name under which callers were given each group.
     names: BTreeMap<u64, String>,
     /// The bootstrap id under which each of those groups has acknowledged a write.
     bootstraps: BTreeMap<u64, FoundingId>,

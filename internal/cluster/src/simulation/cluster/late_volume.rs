@@ -4,7 +4,7 @@ use raft_core::memory::MemoryHostStores;
 
 use super::world::World;
 
-/// The data of a host that runs without it.
+/// The volume of a host that is running without it.
 pub(super) struct LateVolume {
     host: u64,
     disk: MemoryHostStores,
@@ -20,7 +20,8 @@ impl LateVolume {
         Self { host, disk }
     }
 
-    /// Restarts the host on its volume, which hides all that it has stored meanwhile.
+    /// Restarts the host on its volume. Everything that the host has stored on its root disk
+    /// meanwhile is gone.
     pub(super) fn mount(self, world: &World) {
         world.note("late volumes", self.host);
         world.restart(self.host, |server| server.disk = self.disk);

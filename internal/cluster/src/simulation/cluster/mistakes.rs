@@ -1,5 +1,5 @@
-//! Simulated operator mistakes that could lead to a second cluster, or to a second group for a
-//! name.
+//! Simulated operator mistakes that could bootstrap a second cluster, or bring a destroyed group
+//! back.
 
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::HostLayer;
@@ -9,7 +9,8 @@ use super::operator::destroy;
 use super::world::{SECOND, World};
 use crate::api::directory::{HostState, RecordState};
 
-/// Starts a new host whose `join` leads nowhere, to itself, or to any host, which may be retired or as lost as this one.
+/// Starts a new host with a careless `join` address: one where nothing listens, its own, or that of
+/// a random host, which may be retired or may itself have failed to join.
 pub(super) fn join_wrongly(world: &World) {
     let new = world.add_server();
     let any = world.chance.pick(world.ids()).unwrap();
@@ -21,7 +22,9 @@ pub(super) fn join_wrongly(world: &World) {
     world.restart(new, |it| it.join = Vec::from_iter(address));
 }
 
-/// Restarts retired hosts as if they had been the first ones, whose files list only each other.
+/// Restarts the retired hosts with a configuration that lists only each other, like that of a
+/// cluster's first hosts. Half of the time they are also cut off from the other hosts. They must
+/// not bootstrap a second cluster.
 pub(super) async fn restart_retired(world: &World) {
     let Some(directory) = world.any_directory() else {
         return;
@@ -37,7 +40,8 @@ pub(super) async fn restart_retired(world: &World) {
         .iter()
         .filter(|it| it.state == HostState::Retired)
     {
-        // On an empty disk, such a file asks for a new cluster.
+        // Skip hosts with no record of the directory group: with this configuration they would
+        // rightly bootstrap a new cluster.
         if let Some(host) = world.host(record.id)
             && let Ok(catalog) = HostLayer::new(host).catalog(None, usize::MAX).await
             && catalog.contains(&group)
@@ -52,11 +56,13 @@ pub(super) async fn restart_retired(world: &World) {
     for id in retired.iter().copied() {
         world.note("retired hosts restarted", id);
         world.restart(id, |it| it.listed = Some(retired.clone()));
+        // Later restarts use the normal configuration again.
         world.server(id, |it| it.listed = None);
     }
 }
 
-/// Destroys a group while only one voter runs. Then the others run without that one.
+/// Crashes all but one of a group's voters, and tries to destroy the group. Then crashes that voter
+/// and restarts the others, which may not know of the attempt.
 pub(super) async fn destroy_without_quorum(world: &World) {
     let group = world.chance.pick(world.state().names.values()).copied();
     let record = group.and_then(|id| world.any_directory()?.cached(GroupId::new(id)));

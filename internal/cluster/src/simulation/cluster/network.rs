@@ -31,35 +31,40 @@ pub(super) struct Network {
 #[derive(Default)]
 pub(super) struct NetworkState {
     pub(super) listeners: BTreeMap<u64, Listener>,
-    /// Each from its first host to its second.
+    /// The broken links, as `(from, to)`. Each drops messages in that direction only.
     pub(super) cuts: BTreeSet<(u64, u64)>,
     pub(super) lost_percent: u64,
     pub(super) delay_millis_max: u64,
-    /// The time for which each admin request is on its way, in addition.
+    /// An extra delay for each admin request, on top of the random delay of all messages.
     pub(super) request_delay: Duration,
-    /// The events that hosts have recorded for operators.
+    /// The log of the run, which is printed if it fails: the hosts' events for operators, and the
+    /// simulation's own notes.
     pub(super) told: Vec<String>,
+    /// A hash of the time and the route of every message, to check that a seed repeats its run.
     digest: u64,
 }
 
 /// A running process.
 pub(super) struct Listener {
+    /// A random id of this start of the process.
     boot: u64,
     address: String,
     inbox: Inbox,
     /// `None` for a program without a directory.
     pub(super) directory: Option<Directory>,
-    /// The boots of the processes that have stated their address to it.
+    /// The `boot` ids of the processes that have connected to this one, and so stated their
+    /// address.
     connected: BTreeSet<u64>,
 }
 
-/// One process's end of the network. Its address is its URL too.
+/// One process's end of the network. Its address also serves as the URL of its admin API.
 #[derive(Clone)]
 pub(super) struct Port {
     pub(super) network: Arc<Network>,
     pub(super) id: u64,
     pub(super) boot: u64,
     pub(super) address: String,
+    /// The addresses of the other hosts in its configuration.
     pub(super) configured: Vec<String>,
 }
 
@@ -99,12 +104,13 @@ impl Port {
             .is_some_and(|it| it.boot == self.boot)
     }
 
+    /// The receiver's inbox and the delay for one message. `None` if the message is lost.
     fn connect(&self, to: &Peer) -> Option<(Inbox, Duration)> {
         let delay = self.network.transit(self.id, to.id.get())?;
         let mut state = self.network.state();
         let own = state.listeners.get(&self.id)?;
         let other = state.listeners.get(&to.id.get())?;
-        // A real transport also dials the address that the other has stated.
+        // Like a real transport, also reach a peer at the address that it stated when it connected.
         let has_called = own.connected.contains(&other.boot);
         if !self.runs(&state) || (other.address != to.address && !has_called) {
             return None;
@@ -128,7 +134,8 @@ impl Port {
         ))
     }
 
-    /// A request that is on its way outlasts its sender, and a restart of its receiver.
+    /// Delivers an admin request, and returns the answer, or `None` if either is lost. A request in
+    /// flight survives a crash of its sender, and a restart of its receiver.
     async fn exchange(self, url: String, request: String) -> Result<Option<Answer>, String> {
         let (to, _) = self.directory_at(&url)?;
         let Some(delay) = self.network.transit(self.id, to) else {
@@ -233,7 +240,8 @@ fn transfer(sender: Identity, host: &Inbox, snapshot: OutboundSnapshot) -> io::R
         let part = part?;
         incoming.take(part.offset, &part.data)?;
     }
-    // The runtime's thread may not make this call. It waits, so the run stays deterministic.
+    // `finish` must not be called on the runtime's thread. That thread waits for the helper thread,
+    // so the run stays deterministic.
     thread::Builder::new()
         .spawn(|| incoming.finish())?
         .join()
@@ -283,7 +291,8 @@ impl Environment for Port {
     }
 
     fn tell(&self, kind: &'static str, text: String) {
-        // A restart of the task would hide the bug from the checks.
+        // A background task that has panicked is restarted, which would hide the bug from the
+        // checks.
         assert_ne!(kind, TASK_PANICKED, "{text}");
         let time = self.network.began.elapsed();
         self.network

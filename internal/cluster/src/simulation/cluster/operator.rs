@@ -17,7 +17,8 @@ use super::world::{SECOND, World};
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState, NewHost, RecordState};
 use crate::cluster::Directory;
 
-/// The operator gives a group up that a ready directory has reported for this long.
+/// The operator gives a group up once a ready directory has reported it as a problem (see
+/// `hopeless_groups`) for this long.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 
 /// Gives one command, which may be a mistake, and waits only a moment for its outcome.
@@ -103,7 +104,8 @@ async fn remove(world: &World, directory: &Directory, host: u64, moves_pinned: b
     }
 }
 
-/// At new hosts that join only each other, a rebuild is the operator's word that no cluster exists.
+/// Whether a rebuild here could bootstrap a second cluster. Among new hosts that join only each
+/// other, a rebuild is the operator's assurance that no cluster exists.
 fn may_ask_for_new_cluster(world: &World, directory: &Directory) -> bool {
     let state = world.state();
     let joining = state.servers.values().filter(|it| !it.join.is_empty());
@@ -113,13 +115,14 @@ fn may_ask_for_new_cluster(world: &World, directory: &Directory) -> bool {
     joining > 1 && directory.hosts().is_empty()
 }
 
-/// The cluster must become calm with no more help than its reports ask for.
+/// Follows the advice in the reports until the cluster is calm (see `checks::is_calm`). Panics if
+/// that takes too long, so the cluster must recover with no other help.
 pub(super) async fn restore_calm(world: &World) {
     let began = Instant::now();
     let mut led_at = Instant::now();
     let mut reported_since = BTreeMap::new();
 
-    // Requests of the troubled time may still arrive.
+    // Delayed requests from the period of faults may still arrive.
     sleep(15 * SECOND).await;
     while let Err(reason) = is_calm(world).await {
         assert!(began.elapsed() < 400 * SECOND, "convergence: {reason}");
@@ -175,7 +178,8 @@ async fn hopeless_groups(
     }
     let mut groups = report.conflicts.examples.clone();
     groups.extend(&report.unreachable.examples);
-    // Without its record, a creation with a given id is like one by `Host::create`, and only its host reports it.
+    // A group that was being created with a given id, and whose record is lost, looks like one from
+    // `Host::create`. Only its host reports it, so examine the replicas too.
     for (_, replica) in world.replicas().await {
         let record = directory.cached(replica.info.id);
         let is_recorded = record.is_some_and(|it| it.state != RecordState::Destroyed);

@@ -1,7 +1,9 @@
 //! Two operators run the same restore, and keep being interrupted, while hosts fail and clients call the reserved names.
 //!
-//! A real upload needs threads. So a backup is one number here, which the leader proposes in place of the upload. A group without
-//! that number is empty, and a backup that follows a client's number would have erased it.
+//! A real upload needs threads. So here the leader proposes the number `BACKUP` in place of an
+//! upload, and clients write the number `PAYMENT`. A group without `BACKUP` counts as empty. A
+//! `BACKUP` that follows a `PAYMENT` is a violation, because a real backup would have erased that
+//! write.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,10 +27,11 @@ const NAMES: [&str; 4] = ["lost-a", "lost-b", "lost-c", "lost-d"];
 const BACKUP: u64 = 1;
 const PAYMENT: u64 = 2;
 
-/// The cluster must be calm before, and is so afterwards.
+/// Runs one restore under faults, and checks the result. The cluster must be calm (see `checks`)
+/// before the call, and is calm after it.
 pub(super) async fn interrupt(world: &World) {
     let directory = ready_directory(world).await;
-    // This client comes before the reservation.
+    // One of the groups exists before the restore reserves its name.
     directory.get_or_create(NAMES[0]).await.unwrap();
     let restore = reserve(&directory).await;
     drop(directory);
@@ -109,7 +112,8 @@ async fn disturb(world: &World) {
     }
 }
 
-/// Never asks which groups are done, like a second operator whose list is out of date.
+/// Keeps restoring random groups. It never asks which are done, like a second operator whose list
+/// is out of date.
 async fn operator(world: World, restore: u64) {
     loop {
         sleep(world.chance.millis_below(1_000)).await;
@@ -145,7 +149,7 @@ async fn upload(world: &World, restore: u64, group: GroupId, lasts: Duration) ->
     let directory = world.directory(node.id().get())?;
 
     let work = Box::pin(async {
-        // An election ends a real upload too.
+        // A real upload also fails if there is an election meanwhile.
         let term = node.watch().borrow().term;
         sleep(lasts).await;
         if node.watch().borrow().term != term {

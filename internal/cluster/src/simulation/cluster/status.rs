@@ -10,7 +10,8 @@ use crate::api::{HostReport, HostVerdict, HostView};
 use crate::health::HealthState;
 use crate::health::hosts::{HostHealth, HostsReport};
 
-/// The status may lag by the timeout of a link, and a request may meet a lost message.
+/// How often a request may fail while the status is `healthy`. The status may lag by the timeout of
+/// a link, and a request may be hit by a lost message.
 const ATTEMPTS: usize = 10;
 
 /// The verdict of `raftctl status`, with every host in `--nodes`.
@@ -54,7 +55,8 @@ pub(super) async fn status(world: &World) -> HostHealth {
     HostsReport::new(views, directories).health
 }
 
-/// While the status is `healthy`, a group takes a write, and a host that is not retired finds a name and creates one.
+/// Checks that, while the status is `healthy`, a group accepts a write, and a host that has not
+/// been removed can look up a name and create a group.
 pub(super) async fn healthy_means_service(world: &World) {
     if world.any_directory().is_none() {
         return;
@@ -99,7 +101,7 @@ async fn succeeds_if_healthy(world: &World, kind: &str, request: impl AsyncFn() 
     panic!("status: every {kind} fails under `{}`", status(world).await);
 }
 
-/// A calm cluster is reported as healthy, and serves.
+/// Checks that a cluster that has recovered from all faults is reported as healthy, and serves.
 pub(super) async fn calm_is_healthy(world: &World) {
     let health = status(world).await;
     assert_eq!(health.state, HealthState::Healthy, "status: {health}");

@@ -23,7 +23,8 @@ use crate::autopilot::Mode;
 
 const HOSTS_MAX: usize = 8;
 
-/// Half of the clusters begin without a directory, and are upgraded one host at a time. In some others, all hosts join the first.
+/// Starts a random cluster. Half of the clusters begin with a program that has no directory, and
+/// are upgraded one host at a time. In some of the others, all hosts are set to join the first.
 pub(super) async fn set_up(world: &World) {
     let chance = &world.chance;
     world.state().zones = chance.pick([0, 2, 3, 3]).unwrap();
@@ -54,7 +55,8 @@ pub(super) async fn set_up(world: &World) {
     }
 }
 
-/// The hosts keep these files until the first repair.
+/// Sets every host to join host 1, checks that none bootstraps by itself, and then starts the
+/// cluster with a rebuild. The hosts keep this configuration until the first call of `repair`.
 async fn form_by_joining(world: &World) {
     let first = world.address(1);
     for id in world.ids() {
@@ -70,6 +72,7 @@ async fn form_by_joining(world: &World) {
     world.any_directory().unwrap().rebuild().await.unwrap();
 }
 
+/// Injects a random series of faults, operator commands and repairs.
 pub(super) async fn cause(world: &World) {
     let chance = &world.chance;
     world.network.state().delay_millis_max = chance.pick([0, 5, 40, 150]).unwrap();
@@ -77,7 +80,8 @@ pub(super) async fn cause(world: &World) {
     let mut may_lose_data = true;
     for _ in 0..4 + chance.below(24) {
         sleep(chance.millis_below(chance.pick([300, 3_000, 12_000]).unwrap())).await;
-        // The status does not measure the time that requests between admin APIs take.
+        // The status does not reflect slow admin requests, so check it only while they are not
+        // delayed.
         if world.network.state().request_delay.is_zero() && chance.one_in(3) {
             healthy_means_service(world).await;
         }
@@ -153,6 +157,7 @@ fn disturb(world: &World, id: u64) {
     }
 }
 
+/// Restarts every host at a new address.
 pub(super) fn move_all(world: &World) {
     world.note("moves of all hosts", ());
     for id in world.ids() {
@@ -162,7 +167,7 @@ pub(super) fn move_all(world: &World) {
     world.start_all();
 }
 
-/// Whether every group of this host has a quorum without it.
+/// Whether every group of this host would keep a quorum without it.
 async fn can_lose(world: &World, id: u64) -> bool {
     let replicas = world.replicas().await;
     let mut shared = replicas
@@ -206,7 +211,8 @@ async fn harm_directory(world: &World, id: u64) {
     lose_directory(world, &hosts).await;
 }
 
-/// Those of these hosts that run lose their replica of the directory, and their copy in memory.
+/// Erases the directory's replica on each of `hosts` that is running, and restarts the host, so
+/// that it also loses its copy in memory.
 pub(super) async fn lose_directory(world: &World, hosts: &[u64]) {
     world.note("directories lost", hosts);
     let mut replicas = world.replicas().await;
@@ -219,7 +225,8 @@ pub(super) async fn lose_directory(world: &World, hosts: &[u64]) {
         .for_each(|(host, _)| world.restart(*host, |_| ()));
 }
 
-/// Stops all hosts, and forces the directory onto one, however little that knows.
+/// Stops all hosts, makes host `id` the directory's only member, however outdated its replica is,
+/// and starts them again.
 pub(super) async fn recover_directory(world: &World, id: u64) {
     world.start(id);
     sleep(Duration::from_millis(1)).await;
@@ -235,19 +242,22 @@ pub(super) async fn recover_directory(world: &World, id: u64) {
     }
 }
 
-/// Makes a stopped host the only member of a group, unless it has no data or is that already.
+/// Makes a stopped host the only member of a group, unless it has no data or already is the only
+/// member.
 pub(super) fn recover(world: &World, id: u64, group: GroupId) {
     let mut stores = world.server(id, |it| it.disk.open().open(group).unwrap());
     if let Ok(mut plan) = plan(
         &stores,
         Membership::of_voters([(id, world.address(id))]).unwrap(),
     ) {
-        // The planned one is random.
+        // `plan` picks a random epoch. Derive it from the clock instead, to keep the run
+        // deterministic.
         plan.epoch = RecoveryEpoch::new(world.elapsed().as_micros().try_into().unwrap());
         drop(force_membership(&mut stores, &plan));
     }
 }
 
+/// Heals the network, undoes faulty settings, and starts every host.
 fn repair(world: &World) {
     world.heal();
     world.network.state().request_delay = Duration::ZERO;

@@ -34,26 +34,27 @@ pub(super) struct World {
 
 #[derive(Default)]
 pub(super) struct WorldState {
-    /// Those that are not gone permanently.
+    /// The servers, running or not, except those that are permanently lost.
     pub(super) servers: BTreeMap<u64, Server>,
     last_id: u64,
     /// Host N is in zone N modulo this. With 0 there are no zones.
     pub(super) zones: u64,
     pub(super) autopilot: Autopilot,
-    /// With `None`, a second.
+    /// The hosts' election timeout. `None` means one second.
     pub(super) election_timeout: Option<Duration>,
-    /// The group that callers have got for each name.
+    /// The group that callers were given for each name.
     pub(super) names: BTreeMap<String, u64>,
-    /// The acknowledged writes of each group that a caller has got.
+    /// The acknowledged writes of each group that a caller was given.
     pub(super) writes: BTreeMap<u64, BTreeSet<u64>>,
-    /// The groups that the operator has tried to destroy.
+    /// The groups that the operator has tried to destroy, or has given up.
     pub(super) doomed: BTreeSet<u64>,
-    /// Those of them that were live at that time. The operator does nothing further about these.
+    /// The `doomed` groups that were live when the operator tried to destroy them. The operator
+    /// does not clean up after these, so the cluster must settle each one by itself.
     pub(super) destructions: BTreeSet<u64>,
     pub(super) histories: Histories,
     /// For each pinned group, the voters that the operator has not asked to move.
     pub(super) pinned: BTreeMap<u64, Vec<u64>>,
-    /// The first broken promise that a client has seen.
+    /// The first violation of a guarantee that a client has seen.
     pub(super) violation: Option<String>,
     events: Vec<&'static str>,
 }
@@ -65,16 +66,16 @@ pub(super) struct Server {
     pub(super) machines: Machines,
     pub(super) limits: HostLimits,
     pub(super) placement: PlacementConfig,
-    /// The hosts in its configuration. With `None`, all that exist at its start.
+    /// The hosts that its configuration lists as peers. `None` means all that exist when it starts.
     pub(super) listed: Option<Vec<u64>>,
-    /// The addresses in its key `join`, which take the place of those hosts.
+    /// The addresses in the `join` key of its configuration. If there are any, `listed` is ignored.
     pub(super) join: Vec<String>,
-    /// Whether its program keeps no directory.
+    /// Whether it runs an old program, which has no directory.
     pub(super) is_old: bool,
     process: Option<(Host, AbortHandle)>,
 }
 
-/// Runs `body` in a new world, and prints the history of that if it panics.
+/// Runs `body` in a new world. If it panics, prints the replicas and the log of the run.
 pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -96,7 +97,7 @@ pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
             world.print_replicas().await;
         }
 
-        // The network and the processes refer to each other.
+        // Crash every host, to break the reference cycle between the network and the processes.
         world.ids().into_iter().for_each(|id| world.crash(id));
         outcome.unwrap_or_else(|panic| {
             println!(
@@ -118,6 +119,7 @@ impl World {
         self.network.began.elapsed()
     }
 
+    /// Counts an event, and adds it to the log of the run.
     pub(super) fn note(&self, event: &'static str, detail: impl std::fmt::Debug) {
         self.count(event);
         self.network
@@ -146,7 +148,7 @@ impl World {
         self.server(id, |it| it.address.clone())
     }
 
-    /// `None` unless it runs.
+    /// The running host with this id. `None` if it is down.
     pub(super) fn host(&self, id: u64) -> Option<Host> {
         Some(self.state().servers.get(&id)?.process.as_ref()?.0.clone())
     }
@@ -201,7 +203,7 @@ impl World {
         id
     }
 
-    /// Does nothing if it runs.
+    /// Starts a host, unless it is already running.
     pub(super) fn start(&self, id: u64) {
         if self.host(id).is_some() {
             return;
@@ -266,7 +268,7 @@ impl World {
         });
     }
 
-    /// Starts a host again, after a change of its server.
+    /// Crashes a host, applies `change` to its server, and starts it again.
     pub(super) fn restart(&self, id: u64, change: impl FnOnce(&mut Server)) {
         self.crash(id);
         self.server(id, change);
@@ -277,7 +279,7 @@ impl World {
         self.restart(id, |it| it.disk = MemoryHostStores::new());
     }
 
-    /// The server is gone permanently.
+    /// Crashes a host, and removes its server permanently.
     pub(super) fn lose(&self, id: u64) {
         self.crash(id);
         self.state().servers.remove(&id);
@@ -296,7 +298,7 @@ impl World {
     }
 }
 
-/// The logs are short, so that moves need snapshots.
+/// The hosts' Raft settings. They keep the logs short, so that moves need snapshots.
 fn config(election_timeout: Duration) -> Config {
     let mut config = Config::default();
     config.election_timeout = election_timeout;

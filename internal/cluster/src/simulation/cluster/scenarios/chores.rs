@@ -23,7 +23,7 @@ fn names_are_found_after_every_replica_of_the_directory_is_erased() {
         world.calm().await;
 
         let directory = world.at(1).ready_id().unwrap();
-        // Otherwise the leader would replace the first replica that is erased.
+        // Partition all hosts, or the leader would replace the first replica that is erased.
         world.isolate(&[1]);
         world.isolate(&[2]);
         for host in 1..=3 {
@@ -62,7 +62,7 @@ fn a_replica_that_only_a_retired_host_expects_is_not_missing() {
 
 #[test]
 fn a_host_whose_volume_came_late_gets_its_votes_back_and_deletes_nothing() {
-    // The volume comes before, during and after the repair of the root disk.
+    // Mount the volume before, during and after the repair of the replicas on the empty root disk.
     for millis in [0, 300, 800, 1_500, 20_000] {
         simulate(millis, async |world| {
             world.grow(3).await;
@@ -90,7 +90,7 @@ fn a_late_volume_gets_no_vote_while_a_write_depends_on_the_other_disk() {
         let volume = LateVolume::of(world, 3);
         sleep(20 * SECOND).await;
 
-        // Only host 1 and the root disk get this write.
+        // Only host 1 and the root disk of host 3 get this write.
         world.crash(2);
         sleep(10 * SECOND).await;
         assert!(write(world, group).await);
@@ -213,7 +213,8 @@ fn the_last_replica_of_a_forgotten_group_is_set_aside_when_the_group_cannot_retu
 #[test]
 fn a_loss_is_repaired_only_when_earlier_records_show_that_no_group_is_missing() {
     simulate(1, async |world| {
-        // The directory begins after the date 0.
+        // Let a second pass, so that the directory is created after the time 0, which is used
+        // below.
         sleep(SECOND).await;
         world.grow(3).await;
         world.tenants(2).await;

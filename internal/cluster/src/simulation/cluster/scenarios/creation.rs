@@ -13,7 +13,7 @@ use crate::simulation::cluster::world::{SECOND, World, simulate};
 
 const SEVEN: GroupId = GroupId::new(7);
 
-/// The hosts of the first attempt to create `acme`.
+/// The hosts that placement chooses for the first attempt to create the group `acme`.
 fn first_choice(world: &World, replicas: u8) -> Vec<u64> {
     place(
         &world.at(1).hosts(),
@@ -155,7 +155,8 @@ fn a_destroyed_name_begins_again_and_a_replica_that_has_missed_it_all_goes() {
         world.state().doomed.insert(id);
         world.at(1).destroy(GroupId::new(id)).await.unwrap();
         assert_eq!(world.at(1).find("tenant-0").await, Ok(None));
-        // No tombstone is left.
+        // Add hosts, and wipe those that have a tombstone of the group, so that only the directory
+        // knows of its destruction.
         for _ in 0..3 {
             world.start(world.add_server());
         }

@@ -14,7 +14,7 @@ use crate::simulation::cluster::world::{SECOND, World, simulate};
 
 #[test]
 fn a_destruction_without_a_quorum_fails_and_the_group_keeps_its_data() {
-    // At first the directory still takes the dead voters for reachable.
+    // Without a pause, the directory still considers the dead voters reachable.
     for pause in [Duration::ZERO, 10 * SECOND] {
         simulate(0, async |world| {
             world.grow(5).await;
@@ -87,12 +87,14 @@ async fn name_gets_new_group(world: &World, host: u64, former: &GroupRecord) {
     assert_ne!(new.unwrap().id, former.id, "host {host}");
 }
 
-/// Starts three hosts with a group that each still knows after a restart.
+/// Starts three hosts, and creates a group that each host's copy of the directory still has after a
+/// restart.
 async fn group_that_copies_keep(world: &World) -> GroupRecord {
     world.grow(3).await;
     let group = world.tenants(1).await.remove(0);
 
-    // A host without a leader applies only those entries that later ones show to be committed.
+    // Commit a later entry. Without a leader, a restarted host applies only the entries that later
+    // ones show to be committed.
     use_name(world, &world.at(1), "later").await.unwrap();
     world.calm().await;
     group

@@ -358,7 +358,7 @@ fn a_retired_host_names_the_remedy_once_the_directory_that_rejected_it_is_lost()
         assert!(advice().await.contains("was removed"));
 
         world.lose(5);
-        // Otherwise the leader would replace the first replica that is erased.
+        // Partition the hosts, or the leader would replace the first replica that is erased.
         world.isolate(&[1]);
         world.isolate(&[2]);
         lose_directory(world, &[1, 2, 3]).await;

@@ -278,7 +278,7 @@ fn a_retired_host_that_comes_to_lead_a_group_is_leaving_again() {
         create_pinned(world, 7, &[1]).await;
         world.at(1).remove_host(4.into(), true).await.unwrap();
         world.calm().await;
-        // The first leader cannot tell the directory.
+        // Cut both hosts off, so that host 1 cannot report the new member to the directory.
         world.isolate(&[1, 4]);
         sleep(10 * SECOND).await;
         let node = world.host(1).unwrap().node(GroupId::new(7)).unwrap();

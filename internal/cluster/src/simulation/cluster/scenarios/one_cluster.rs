@@ -20,7 +20,8 @@ fn removal_of(hosts: &[u64]) -> HostChanges {
     }
 }
 
-/// Hosts 4 to 6 join through host 1, and take a tenant over from the first three, which are retired.
+/// Starts hosts 1 to 3 with one group, lets hosts 4 to 6 join through host 1, and then retires the
+/// first three, so that the group moves.
 async fn replace_first_hosts(world: &World) {
     for _ in FIRST {
         world.server(world.add_server(), |it| it.listed = Some(FIRST.into()));
@@ -45,7 +46,8 @@ fn start_joining(world: &World, lists: &[&[u64]]) {
     }
 }
 
-/// The host neither denies nor creates a name, and gives this reason for not being ready.
+/// Asserts that the host neither creates a name nor reports it as absent, and that its reason for
+/// being outside the cluster contains `words`.
 async fn assert_outside(world: &World, host: u64, words: &str) {
     let directory = world.at(host);
     assert_eq!(directory.find("new").await.unwrap_err().status(), 503);
@@ -146,7 +148,8 @@ fn emptied_hosts_that_join_the_first_bootstrap_no_second_cluster() {
         world.calm().await;
         let directory = world.at(1).report().await.group;
 
-        // Alone, neither the first host nor a later one takes the operator's word for it.
+        // An empty host that is cut off rejects a rebuild, whether it is the first host or a later
+        // one.
         for host in [1, 2] {
             world.isolate(&[host]);
             world.wipe(host);
@@ -304,7 +307,7 @@ fn hosts_that_have_lost_their_directory_do_not_join_that_of_a_different_cluster(
     simulate(0, async |world| {
         world.grow(3).await;
         world.tenants(1).await;
-        // Otherwise the leader would replace the first replica that is erased.
+        // Partition all hosts, or the leader would replace the first replica that is erased.
         world.isolate(&[1]);
         world.isolate(&[2]);
         lose_directory(world, &FIRST).await;

@@ -10,7 +10,7 @@ use crate::simulation::cluster::clients::use_name;
 use crate::simulation::cluster::world::{SECOND, World};
 
 impl World {
-    /// Starts further hosts, and waits until the cluster is calm.
+    /// Starts further hosts, and waits until the cluster is calm (see `checks::is_calm`).
     pub(super) async fn grow(&self, hosts: usize) {
         for _ in 0..hosts {
             self.add_server();
@@ -31,6 +31,7 @@ impl World {
         no_write_is_lost(self).await;
     }
 
+    /// The directory handle of a running host.
     pub(super) fn at(&self, host: u64) -> Directory {
         self.directory(host).unwrap()
     }
@@ -50,7 +51,8 @@ impl World {
         best_report(self).await.1
     }
 
-    /// Asserts that moves wait for this reason, in the sums and in the list.
+    /// Asserts that moves are blocked for a reason that contains `words`, both in the directory's
+    /// report and in its list of moves.
     pub(super) async fn moves_wait_for(&self, words: &str) {
         let report = self.report_after(20).await;
         assert!(

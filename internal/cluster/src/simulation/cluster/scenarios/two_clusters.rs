@@ -1,5 +1,5 @@
-//! Scenario tests in which a wrong `join` address connects two clusters of the same name, while one
-//! of them takes a census.
+//! Scenario tests in which a wrong `join` address connects two clusters of the same name, while the
+//! directory of one of them is still collecting its hosts' groups (the census).
 
 use tokio::time::sleep;
 
@@ -12,7 +12,7 @@ use crate::simulation::cluster::world::{SECOND, World, simulate};
 const YOUNGER: [u64; 3] = [2, 3, 4];
 const SEEDS: u64 = 6;
 
-/// Starts host 1, with a file that lists these hosts at addresses where nothing runs.
+/// Starts host 1, with a configuration that lists these hosts at addresses where nothing runs.
 fn start_older(world: &World, listed: &[u64]) {
     world.add_server();
     for _ in YOUNGER {
