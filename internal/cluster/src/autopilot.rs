@@ -117,7 +117,7 @@ pub enum Decision {
 /// A learner has caught up if it lacks at most this many entries.
 const LAG_MAX: u64 = 1_000;
 
-/// Rejects a duration of zero, because an operator who writes that may mean "never".
+/// Deserializes a duration. Rejects zero, because an operator who writes that may mean "never".
 fn positive<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -162,7 +162,7 @@ impl Autopilot {
             let (silent, dead) = self.longest_dead(verdict, false)?;
             return Some(Decision::Remove { dead, silent });
         };
-        // Without a quorum of the others, no change could be completed.
+        // Unless the other voters form a quorum, no change could be committed.
         if !verdict.commits(&[dead]) {
             return None;
         }

@@ -19,8 +19,9 @@ const GENERATION: u64 = 1 << 48;
 const HOST_BITS: u32 = 16;
 const AGE_MASK: u64 = 0xffff_ffff << HOST_BITS;
 
-/// The ids by which a tombstone, which has no label, is recognized as a directory's. A program may
-/// use any id for its own groups, so the range is narrow, and omits the round number at its start.
+/// The range of ids in which a tombstone (the record of a deleted replica) is taken to be a
+/// directory's, because a tombstone has no label. A program may use any id for its own groups, so
+/// the range is narrow, and omits the round number at its start.
 pub(crate) const OF_TOMBSTONES: Range<GroupId> =
     GroupId::new(FIRST_ID + (1 << 32))..GroupId::new(FIRST_ID + 32 * GENERATION);
 

@@ -12,7 +12,7 @@ use raft_core::id::GroupId;
 /// The ids of names begin here, far from those that people choose. They end below 2^53, so JavaScript reads them exactly.
 const FIRST_ID: u64 = 1 << 52;
 const HASH_BITS: u32 = 36;
-/// Each creation of a name takes the next id of its range.
+/// A name's range has 2 to this power ids. Each creation of the name takes the next one.
 const ATTEMPT_BITS: u32 = 16;
 
 /// The ids that a group of this name can have. Different names may share a range.

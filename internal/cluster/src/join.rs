@@ -98,7 +98,7 @@ pub fn request(
                 "the group knows node {id}, and has not reached it yet: can the other machines connect to {address}?"
             ));
         }
-        // The group sends its data to a member by itself.
+        // The node is already a member, so the leader sends it the data without a request.
         Some(_) => return Ok(None),
     }
 
@@ -114,6 +114,7 @@ pub fn unmark_promoted(request: &mut ChangeRequest, report: &NodeReport) {
     }
 }
 
+/// Whether the node is a learner with the priority `JOINING`.
 fn is_marked(report: &NodeReport, id: u64) -> bool {
     member(report, id).is_some_and(|member| !member.voter && member.priority == JOINING.get())
 }

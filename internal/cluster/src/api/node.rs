@@ -321,7 +321,8 @@ impl NodeReport {
         report.note_backlogs(&status.catching_up);
         report.note_lags(&status.lagging);
 
-        // A start obstacle takes precedence, because the advice for a stall would not help.
+        // The reason why the group cannot start takes precedence, because the advice for a stall
+        // would not help.
         if let Some(obstacle) = &status.start_obstacle {
             report.obstacle = Some(obstacle.clone());
             report.is_stalled = false;

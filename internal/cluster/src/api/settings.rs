@@ -47,14 +47,15 @@ pub fn with_values(config: &Config, values: SettingValues) -> Result<Config, Str
         return Err("settings have names".into()); // They always do.
     };
     for (name, value) in values {
-        // A number that lacks its unit. Passing it as a string gives an error with an example.
+        // A number for a setting that is a string lacks its unit. Passing it as a string gives an
+        // error with an example.
         let value = match value {
             Value::Number(number) if all.get(&name).is_some_and(Value::is_string) => {
                 number.to_string().into()
             }
             value => value,
         };
-        // One at a time, because the error does not name the setting.
+        // Validate each setting alone, because serde's error does not name the setting.
         let alone = Value::Object(Map::from_iter([(name.clone(), value.clone())]));
         serde_json::from_value::<Config>(alone).map_err(|error| format!("{name}: {error}"))?;
         all.insert(name, value);

@@ -39,9 +39,10 @@ pub struct DeadHosts {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Silence {
-    /// The number of consecutive looks at which the link was down.
+    /// The number of consecutive calls of `DeadHosts::look` at which the link was down.
     down: u32,
-    /// The number of looks at which a witness confirmed the silence.
+    /// The number of those calls at which a witness confirmed the silence. Reset if this host is
+    /// unhealthy, or if any host reaches the silent one.
     confirmed: u32,
 }
 
@@ -84,7 +85,7 @@ impl HostObservation {
         links.filter_map(move |(id, link)| (*link == state).then_some(*id))
     }
 
-    /// The reason why this host cannot judge others.
+    /// The reason why this host must not judge other hosts dead, if it is unhealthy itself.
     fn own_fault(&self) -> Option<&'static str> {
         let (hosts, down) = (self.links.len() + 1, self.peers(LinkState::Down).count());
         if self.disk_is_full || self.disk_is_stalled {
@@ -112,7 +113,7 @@ impl DeadHosts {
     /// that have answered.
     pub fn look(&mut self, own: &HostObservation, others: &[HostObservation]) -> Findings {
         let (before, mut findings) = (std::mem::take(&mut self.silent), Findings::default());
-        // The first look begins the measurement.
+        // The first call only starts the measurement, so `n` calls span `n - 1` intervals.
         let time = |looks: u32| LOOK_EVERY * looks.saturating_sub(1);
 
         for id in own.peers(LinkState::Down) {

@@ -34,7 +34,8 @@ pub fn decide(
     for member in &mut report.members {
         let progress = member.progress.as_mut()?;
         match dead.get(&member.id) {
-            // Use the host's silence: a recently elected leader has measured much less.
+            // Use the silence that was measured for the whole host: a recently elected leader has
+            // measured much less.
             Some(silence) if progress.last_contact >= SILENT_MILLIS => {
                 progress.last_contact = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
             }

@@ -34,7 +34,7 @@ pub struct Pilot {
 pub struct Look {
     /// The leader's report, with each member's silence limited to what the autopilot has observed.
     pub(super) report: NodeReport,
-    /// Whether a change would supersede the one in progress.
+    /// Whether the autopilot's change would abort a membership change that is in progress.
     supersedes: bool,
 }
 
@@ -137,7 +137,7 @@ impl Pilot {
 #[derive(Debug, Default)]
 struct SilenceTracker {
     term: u64,
-    /// For each silent member, in milliseconds.
+    /// The observed silence of each silent member, in milliseconds.
     silence: BTreeMap<u64, u64>,
 }
 
@@ -166,7 +166,9 @@ impl SilenceTracker {
 /// What has already been reported about the current decision, so that no event is repeated.
 #[derive(Debug, Default)]
 pub struct SentEvents {
+    /// The `raftctl` commands of the last decision, which identify it.
     commands: Option<String>,
+    /// Why the last attempt to carry it out failed.
     failure: Option<String>,
 }
 

@@ -23,7 +23,8 @@ use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
 
 pub(super) async fn answer(local: &LocalContext, request: Request) -> Answer {
-    // A different program may have taken over the URL.
+    // A different host, or one of a different cluster, may now listen at the URL that the sender
+    // used.
     let is_meant = request.cluster == local.host.identity().cluster.to_string()
         && request.to.is_none_or(|id| id == local.id);
     if !is_meant {
@@ -53,6 +54,7 @@ pub(super) async fn answer(local: &LocalContext, request: Request) -> Answer {
     answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
 }
 
+/// Stores the sender's greeting, and answers with this host's own.
 fn greet(local: &LocalContext, hello: &Hello) -> Answer {
     let own = local.hello();
     if local.contacts.lock().hear(&own, hello) {
@@ -61,6 +63,7 @@ fn greet(local: &LocalContext, hello: &Hello) -> Answer {
     Answer::Hello(own)
 }
 
+/// Answers `Question::Join`: registers `host` in the directory, unless the directory rejects it.
 async fn admit(local: &LocalContext, host: u64, profile: Profile) -> Result<Answer, Problem> {
     let current = local.refreshed().await?;
     let change = HostChange::Register(profile);
@@ -93,8 +96,9 @@ async fn admit_if_listed(
         .as_ref()
         .is_some_and(|it| it.address == profile.address);
 
-    // In a complete directory, a joining host was added by an operator. During a census, any id
-    // that some host has heard of is listed as joining, so check the configured address.
+    // Once the directory knows all groups, a joining host is one that an operator has added. Before
+    // that, during the census, any id that some host has heard of is listed as joining, so check
+    // the configured address.
     let is_expected = if local.current()?.check_complete().is_ok() {
         record.is_some_and(|it| it.state == HostState::Joining)
     } else {
@@ -127,6 +131,9 @@ pub(super) async fn observe(local: &LocalContext) -> Result<HostObservation, Pro
     })
 }
 
+/// Answers `Question::Permits`: renews the permits for the `running` moves of the host `leader` to
+/// this host, and grants as many `wanted` ones as fit. Also reports each move that this host
+/// blocks.
 async fn permit(
     local: &LocalContext,
     leader: u64,

@@ -1,7 +1,8 @@
 //! What a host knows about its cluster apart from the directory's records.
 //!
-//! A host must find the directory before it can read it. Until then, it relies on the greetings of
-//! other hosts, and on the traces that earlier directories have left on its own disk.
+//! A host must find the directory before it can read it. Until then, it relies on the greetings
+//! (`Hello` messages) of other hosts, and on the tombstones that earlier directories have left in
+//! its catalog, the list of replicas on its own disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,21 +20,21 @@ pub(super) struct Contacts {
     /// The last greeting of each host of a different cluster with the same name. Keyed by address,
     /// because their ids may collide with this cluster's.
     pub(super) foreign: BTreeMap<String, Hello>,
-    /// The known hosts that have not answered, for messages. `None` before the first round of
-    /// greetings.
+    /// The known hosts that did not answer the last round of greetings, worded for error messages.
+    /// `None` before the first round.
     pub(super) unanswered: Option<Vec<String>>,
     /// This host, and those that have answered at the URLs in its configuration.
     pub(super) listed: BTreeSet<u64>,
-    /// Whether this host and all hosts that it hears are waiting to join each other. Only an
-    /// operator can end that deadlock.
+    /// Whether this host and all hosts that it has exchanged greetings with are waiting to join
+    /// each other. Only an operator can end that deadlock.
     pub(super) awaits_operator: bool,
     pub(super) exclusion: Option<Exclusion>,
-    /// `None` until the catalog was read.
+    /// `None` until the catalog has been read.
     pub(super) disk: Option<DiskRecord>,
 }
 
-/// Records that a higher-ranking directory exists, and has rejected this host or not admitted it
-/// yet.
+/// Records that a directory with a greater id, which supersedes this host's, has rejected this host
+/// or not admitted it yet.
 #[derive(Clone)]
 pub(super) struct Exclusion {
     pub(super) directory: GroupId,

@@ -80,12 +80,13 @@ impl<'a> Creation<'a> {
         self
     }
 
-    /// Takes the creation as far as it can. Repeat it after an error with the status 503.
+    /// Makes one attempt to finish the creation, continuing from the directory's record. Repeat the
+    /// call after an error with the status 503.
     pub(super) async fn advance(&mut self) -> Result<GroupRecord, Problem> {
         let current = self.local.refreshed().await?;
         current.check_complete()?;
 
-        // A rejection is no error yet: a concurrent caller may have reserved the same group.
+        // A rejection is not an error yet: a concurrent caller may have reserved the same group.
         let mut rejection = None;
         if self.claim(&current)?.is_none() {
             check_sole_cluster(self.local)?;
@@ -176,6 +177,7 @@ impl<'a> Creation<'a> {
         }
     }
 
+    /// The command that reserves an id and initial voters for the group.
     fn reservation(&self, current: &CurrentReplica) -> Result<Command, Problem> {
         let label = &self.new.label;
         let id = self.new.id.or_else(|| current.copy.read().next_id(label));
@@ -214,7 +216,8 @@ impl<'a> Creation<'a> {
         }
     }
 
-    /// The reason why one of the initial voters cannot take part.
+    /// The reason why one of the initial voters cannot take part: it is unreachable, or has no room
+    /// for a replica. Records each host without room in `full_hosts`.
     async fn obstacle(&self, voters: &[u64]) -> Option<String> {
         let local = self.local;
         let roster = local.roster();
@@ -257,8 +260,8 @@ pub(super) fn initial_voters(
     replicas: u8,
 ) -> Result<Vec<u64>, Problem> {
     let mut hosts = local.roster();
-    // Leaving hosts count towards the eventual size, because other groups keep their replicas there
-    // until there are successors.
+    // Leaving hosts count towards the eventual size, because existing groups keep their replicas
+    // there until other hosts can take them.
     let leaving = hosts
         .iter()
         .filter(|it| it.state == HostState::Leaving && !it.is_silent)
@@ -302,7 +305,8 @@ pub(super) async fn has_room(local: &LocalContext) -> Answer {
 /// Answers [`Question::Bootstrap`].
 pub(super) async fn bootstrap(local: &LocalContext, id: u64) -> Answer {
     let done = async {
-        // An outdated copy would let a host that has lost its disk bootstrap a live group a second time.
+        // With an outdated copy of the directory, a host that has lost its disk could bootstrap a
+        // live group a second time.
         let current = local.refreshed().await?;
         current.check_complete()?;
         match start_replica(local, &current, id, local.quorum_within()).await {

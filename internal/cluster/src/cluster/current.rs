@@ -1,7 +1,8 @@
 //! Reads and changes the directory through this host's replica.
 //!
-//! The local copy may lag, or may lack groups during a census. A caller that acts on the absence of
-//! a record must first refresh the copy, and check that it is complete.
+//! This host's copy of the directory may lag. It may also lack groups during a *census*, in which
+//! every host reports its groups to a new, rebuilt or recovered directory. A caller that acts on
+//! the absence of a record must first refresh the copy, and check that it is complete.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(super) const SLICE: usize = 256;
 pub(super) struct CurrentReplica {
     pub(super) node: Node,
     pub(super) copy: Arc<LocalCopy>,
+    /// The timeout of a read barrier or a proposal.
     pub(super) within: Duration,
 }
 

@@ -49,7 +49,8 @@ pub(super) async fn destroy(
 
     let answer = ask_voters(local, id, &entry).await;
 
-    // Only the directory tells the outcome: the answer may be lost, or from a host that has acted alone.
+    // Only the directory tells the outcome: the answer may be lost, or may come from a host that
+    // has deleted its replica without a quorum.
     let entry = current_entry(local, id).await?;
     let reason = match answer {
         _ if is_gone(&entry) => return Ok(()),
@@ -69,6 +70,8 @@ pub(super) async fn destroy(
     )))
 }
 
+/// Asks one voter after the other to destroy the group, until one succeeds. Returns the last
+/// answer.
 async fn ask_voters(local: &LocalContext, id: u64, entry: &GroupEntry) -> Answer {
     let hosts = local.roster();
     let group = entry.record(id);
@@ -101,7 +104,8 @@ pub(super) async fn destroy_here(local: &LocalContext, id: u64) -> Result<Answer
     if !is_unused {
         commit_destruction(local, group).await?;
     } else if local.host.destroyed(group).await?.is_none() {
-        // No caller has got this group, and it may never have a log to commit to.
+        // No caller has been given this group, and it may never elect a leader that could commit
+        // the destruction. So delete the replica directly.
         local.layer.destroy_unsaved(group).await?;
     }
 
@@ -136,7 +140,8 @@ pub(super) async fn commit_destruction(
             return Err(Problem::unavailable(&NOT_COMMITTED));
         }
 
-        // The host hides a replica of a different group with this id.
+        // `Host::node` hides a replica that belongs to a different group with this id, so such a
+        // group is never destroyed here.
         if local.host.node(group).is_some() {
             local.layer.propose_destruction(group).await?;
         }
@@ -167,7 +172,8 @@ pub(super) async fn is_being_destroyed(
             destroyed.is_some_and(|it| it.is_committed)
         }
         Some(Holding::Replica(view)) => {
-            // A stopped replica never learns whether its entry was overwritten.
+            // A stopped replica never learns whether its destruction entry was overwritten, so
+            // ignore it.
             let counts = view.state != GroupState::Stopped && !view.is_revived;
             counts && view.membership.is_some_and(|it| it.is_being_destroyed())
         }
@@ -177,8 +183,8 @@ pub(super) async fn is_being_destroyed(
     })
 }
 
-/// Whether this report of a tombstone ends the group's record, or already has. It does not if an
-/// operator has brought the group back.
+/// Whether the group's record is no longer live once `report`, the report of a tombstone, is
+/// applied. The record stays live if an operator has brought the group back.
 fn ends_record(local: &LocalContext, id: u64, report: &GroupChange) -> bool {
     local.copy().is_none_or(|copy| {
         let revised = copy.read().revised_group(id, report);
@@ -197,6 +203,7 @@ pub(super) async fn await_other_copies(local: &LocalContext, id: u64, name: &str
     drop(timeout(ANSWER_WITHIN, all).await);
 }
 
+/// Polls `host` until it no longer resolves `name` to the group `id`, or fails to answer.
 async fn await_copy(local: &LocalContext, host: u64, id: u64, name: &str) {
     let mut pause = PAUSE_MIN;
 

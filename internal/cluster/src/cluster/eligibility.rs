@@ -91,8 +91,8 @@ pub(super) fn must_not_serve(local: &LocalContext, group: GroupId, bootstrap: Fo
         return false;
     };
 
-    // A name maps to the same ids in every cluster. So a host that changes clusters must wait for
-    // the new cluster's records.
+    // A name maps to the same group ids in every cluster. So a host that changes clusters must not
+    // serve a named group until it has the new cluster's records.
     let is_of_other_cluster = |directory| may_be_named(group.get()) && !are_related(own, directory);
     if local
         .outranked()

@@ -64,6 +64,7 @@ use crate::autopilot::Autopilot;
 #[derive(Clone)]
 pub struct Directory {
     local: Arc<LocalContext>,
+    /// The cached totals for `report`.
     sums: Arc<ReportCache>,
     /// The tasks end with the last handle, or with the host.
     _tasks: Arc<JoinSet<()>>,
@@ -183,7 +184,7 @@ impl Directory {
             Ok(()) => match cached() {
                 Some(group) => Ok(Some(group)),
                 None => {
-                    // A reservation may have arrived since the check.
+                    // A restore may have reserved the name since the check above.
                     reserved::check_name(&self.local, name)?;
                     check_sole_cluster(&self.local).map(|()| None)
                 }
@@ -192,8 +193,8 @@ impl Directory {
         }
     }
 
-    /// Asks the other hosts for the name. Without a leader this host's copy cannot catch up, but
-    /// theirs may be more recent.
+    /// Asks the other hosts for the name. While the directory has no leader, this host's copy
+    /// cannot catch up, but their copies may be more recent.
     fn find_elsewhere<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<GroupRecord>> {
         Box::pin(async move {
             let local = &self.local;
@@ -349,6 +350,7 @@ impl Directory {
         )))
     }
 
+    /// Destroys the group without taking a backup, with retries.
     async fn destroy_unsaved(
         &self,
         id: GroupId,
@@ -501,8 +503,9 @@ impl Directory {
                 self.commit(&separate).await?;
             } else {
                 match self.commit(&[Command::Hosts(steps)]).await {
-                    // A lost host never reports its version, but must still be removable. So give
-                    // up atomicity, and rely on the check above.
+                    // A batch needs every member to have reported its version. A lost host never
+                    // does, but must still be removable. So give up atomicity, and rely on the
+                    // check above.
                     Err(problem) if problem.code == UPGRADE_NEEDED => {
                         self.commit(&separate).await?;
                     }
@@ -590,8 +593,8 @@ impl Directory {
     #[doc(hidden)]
     pub async fn check_unused(&self, id: GroupId) -> Result<(), Problem> {
         if self.local.view().leader().is_some() {
-            // Such a creation must work without the directory, so fall back to the local copy on an
-            // error.
+            // Creating a group with explicit members must work without the directory, so fall back
+            // to the local copy on an error.
             let _ = self.local.refreshed().await;
         }
         let group = self
@@ -615,7 +618,7 @@ impl Directory {
         Restores::new(&self.local)
     }
 
-    /// Takes a step of a restore.
+    /// Carries out one step of the restore with the id `restore`.
     #[doc(hidden)]
     pub fn step_restore(
         &self,

@@ -13,7 +13,7 @@ use super::state::HostChange;
 use crate::api::Problem;
 use crate::api::directory::{HostState, NewHost};
 
-/// No cluster has more hosts.
+/// The maximum number of hosts in one removal. No cluster has more hosts.
 const REMOVALS_MAX: usize = 1_000;
 
 /// Additions and removals of hosts that take effect together or not at all.
@@ -101,8 +101,8 @@ impl HostChanges {
     }
 }
 
-/// Fails if this many hosts cannot hold a quorum of some placed group. No further group of that
-/// size could be created then.
+/// Fails if `hosts`, the number of hosts that would remain, cannot hold a quorum of some placed
+/// group. No further group of that size could be created then.
 async fn check_quorums(current: &CurrentReplica, hosts: usize) -> Result<(), Problem> {
     let mut too_large = None;
     scan(&current.copy, None, |id, entry| {

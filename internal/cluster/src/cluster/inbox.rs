@@ -31,6 +31,7 @@ impl Inbox {
         self.signal.notify_one();
     }
 
+    /// Adds the groups in `news` to the pending ones, and wakes the task if `news` has any.
     pub(super) fn add(&self, news: &Backlog) {
         let mut backlog = self.backlog.lock();
         backlog.has_all |= news.has_all;

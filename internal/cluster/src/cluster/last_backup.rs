@@ -65,6 +65,8 @@ fn check_saved(id: u64, answer: Answer) -> Result<(), Problem> {
     }
 }
 
+/// Asks `host` to back the group up. A backup may take long, so this also stops waiting once the
+/// link to that host is down.
 async fn ask(local: &LocalContext, host: u64, id: u64) -> Answer {
     if host == local.id {
         return back_up_here(local, id).await;

@@ -1,7 +1,8 @@
 //! The state that the directory's background tasks and API calls share on one host.
 //!
 //! It gives access to the host, to the host's replica of the directory, and to the other hosts. It
-//! also explains why the directory is unavailable when it is.
+//! also explains why the directory is unavailable when it is. The parent module defines the
+//! terms *copy*, *census*, *roster* and *silent*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ use crate::directory_id::are_related;
 pub(super) struct LocalContext {
     pub(super) id: u64,
     pub(super) host: Host,
+    /// The host's internal API, which also reaches the replicas of directories.
     pub(super) layer: HostLayer,
     pub(super) options: DirectoryOptions,
     pub(super) environment: Box<dyn Environment>,
@@ -42,12 +44,13 @@ pub(super) struct LocalContext {
     pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
     /// The groups into which this host is loading a backup.
     pub(super) loading: Mutex<BTreeSet<u64>>,
-    /// The forgotten groups of which this host keeps a replica without a leader.
+    /// The groups that the directory records as forgotten (given up as lost), and of which this
+    /// host still has a replica without a leader.
     pub(super) forgotten: Mutex<BTreeSet<u64>>,
     /// Whether this process has reported all its groups to a directory, on joining or in a census.
     pub(super) has_told_groups: AtomicBool,
-    /// The path of a marker file that records such a report after the store has lost unknown
-    /// groups. `None` if the store has lost none. See `verdict::note_report`.
+    /// The path of the marker file that records such a report across restarts. `None` unless
+    /// corruption has made the store lose an unknown set of groups. See `verdict::note_report`.
     pub(super) loss_marker: Option<PathBuf>,
     pub(super) started: Instant,
     /// Whether calls have stopped waiting for the copy's first catch-up after the start.
@@ -61,6 +64,7 @@ pub(super) struct LocalView {
     pub(super) links: BTreeMap<u64, LinkState>,
     /// The replica of the directory with the greatest id, which supersedes all others.
     pub(super) directory: Option<ReplicaView>,
+    /// The older directories of which this host still has a replica.
     pub(super) superseded: Vec<GroupId>,
 }
 
@@ -109,6 +113,7 @@ impl LocalContext {
         self.options.copies.get(self.view().directory_id()?)
     }
 
+    /// This host's running replica of the directory. The error says why there is none to use.
     pub(super) fn current(&self) -> Result<CurrentReplica, Problem> {
         if let Some(exclusion) = self.outranked() {
             return Err(no_directory(&exclusion.reason));
@@ -138,8 +143,8 @@ impl LocalContext {
         Ok(current)
     }
 
-    /// `Some` if a higher-ranking directory is the cluster's, so that this host's own must not
-    /// decide anything.
+    /// `Some` if the cluster uses a directory with a greater id than this host's own, which
+    /// therefore must not decide anything.
     pub(super) fn outranked(&self) -> Option<Exclusion> {
         let exclusion = self.contacts.lock().exclusion.clone()?;
         let view = self.view();
@@ -147,8 +152,8 @@ impl LocalContext {
             .directory_id()
             .filter(|own| *own < exclusion.directory)?;
 
-        // A superseded directory without a leader cannot decide anything anyway, and its own error
-        // message stays correct if its successor is lost.
+        // A superseded directory without a leader cannot decide anything anyway. Its own "no
+        // quorum" error also stays correct if the newer directory is lost.
         let is_harmless = are_related(own, exclusion.directory) && view.leader().is_none();
         (!is_harmless).then_some(exclusion)
     }
@@ -159,8 +164,8 @@ impl LocalContext {
         let mut hellos = contacts.hellos.values();
         let disk = contacts.disk.unwrap_or_default();
 
-        // This comes before any rejection, which is void once its directory is lost. A new
-        // directory may be waiting for this very host.
+        // Check for a lost directory before reporting an exclusion, which is void once the
+        // directory that issued it is lost. A new directory may be waiting for this very host.
         let is_lost = hellos
             .clone()
             .any(|it| it.ties.former.is_some() && !it.ties.is_retired)
@@ -261,6 +266,7 @@ impl LocalContext {
             .find_map(|(_, copy)| copy.read().named(name).map(|(id, it)| it.record(id)))
     }
 
+    /// What this host has of each group, in the same order: a replica, a tombstone, or nothing.
     pub(super) async fn holdings(&self, groups: &[u64]) -> Result<Vec<Holding>, Problem> {
         let ids = groups.iter().copied().map(GroupId::new).collect();
         Ok(self.layer.holdings(ids).await?)
@@ -275,6 +281,7 @@ impl LocalContext {
         }
     }
 
+    /// The greeting that this host sends to other hosts.
     pub(super) fn hello(&self) -> Hello {
         let view = self.view();
         let ties = self.ties(&view);
@@ -302,7 +309,8 @@ impl LocalContext {
             is_retired: disk.is_retired() && view.directory.is_none(),
             only_joins: self.options.only_joins,
             bootstrap: view.directory.as_ref().and_then(|it| it.bootstrap),
-            // After a restart, the copy is empty for a moment. The host must not change its cluster meanwhile.
+            // After a restart, the copy is empty for a moment. So judge by the disk, to keep the
+            // host from switching clusters meanwhile.
             is_established: match &view.directory {
                 Some(replica) => disk.has_groups || replica.state == GroupState::Starting,
                 None => disk.is_in_use,
@@ -342,6 +350,7 @@ impl LocalContext {
         }
     }
 
+    /// Sends a request to the admin API at `url`. With `to`, only the host with that id handles it.
     pub(super) async fn ask_at(
         &self,
         url: &str,
@@ -372,6 +381,7 @@ impl LocalView {
         Some(self.directory.as_ref()?.leader?.get())
     }
 
+    /// Whether the link to `host` is up.
     pub(super) fn hears(&self, host: u64) -> bool {
         self.links.get(&host) == Some(&LinkState::Up)
     }

@@ -52,7 +52,7 @@ pub trait Environment: Send + Sync + 'static {
 pub struct Request {
     pub(super) cluster: String,
     pub(super) from: u64,
-    /// `None` if the sender knows only the URL.
+    /// The id of the intended receiver. `None` if the sender knows only the URL.
     pub(super) to: Option<u64>,
     pub(super) question: Question,
 }
@@ -60,6 +60,7 @@ pub struct Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Question {
+    /// Exchange greetings.
     Hello(Hello),
     /// Register the sender in the directory.
     Join(Profile),
@@ -70,7 +71,8 @@ pub(super) enum Question {
     Bootstrap(u64),
     /// Let the group commit its destruction.
     Destroy(u64),
-    /// Back this group up, because it is about to be destroyed. The answer is `Done` after an attempt.
+    /// Back this group up, because it is about to be destroyed. The answer is `Done` if its state
+    /// was saved, `Rejected` if the attempt failed, and `Failed` if the receiver could not try.
     BackUp(u64),
     /// Look for this name in the local copies.
     Find(String),
@@ -84,6 +86,7 @@ pub(super) enum Question {
     },
     /// Why are the host's moves blocked? Lists the groups whose individual reasons are wanted.
     Waits(Vec<u64>),
+    /// What is the state of the host's disk and links?
     Observation,
     /// Restore the sender's votes in these groups, which the receiver leads.
     Readmit(Vec<LostVote>),
@@ -99,7 +102,8 @@ pub(super) enum RestoreQuestion {
     Persist,
     /// Has the replica of this group stopped? The answer is `Done` if so.
     IsStopped(u64),
-    /// Set the replica of this group aside, if a restore has reserved it.
+    /// If a restore has reserved this group, take its replica out of service, and keep a copy of
+    /// the data on disk.
     Discard(Lineage),
 }
 
@@ -131,13 +135,13 @@ pub enum Answer {
 pub struct Hello {
     pub(super) id: u64,
     pub(super) profile: Profile,
-    /// The newest directory of which it has a replica.
+    /// The newest directory of which the host has a replica.
     pub(super) directory: Option<GroupId>,
     /// The recovery epoch of that replica.
     pub(super) epoch: u64,
     /// Whether that replica knows a leader.
     pub(super) is_led: bool,
-    /// Whether every host that it knows has answered it.
+    /// Whether the host got an answer from every host that it knows.
     pub(super) reaches_all: bool,
     #[serde(default)]
     pub(super) ties: Ties,
@@ -150,21 +154,23 @@ pub struct Hello {
 pub(super) struct Ties {
     /// Always true. Only a host of 0.1.8 reads it.
     pub(super) knows_rejoin: bool,
-    /// The newest directory of which it has deleted a replica.
+    /// The newest directory of which the host has deleted a replica.
     pub(super) former: Option<GroupId>,
-    /// Whether that directory has removed it, and it has no later one.
+    /// Whether the directory `former` has removed the host, and the host has no later directory.
     pub(super) is_retired: bool,
-    /// Whether its configuration tells it to join a cluster.
+    /// Whether the host's configuration tells it to join a cluster instead of bootstrapping one.
     pub(super) only_joins: bool,
-    /// While it waits to join: itself, and the hosts that have answered at the URLs in its configuration.
+    /// While the host waits to join: its own id, and those of the hosts that have answered at the
+    /// URLs in its configuration.
     pub(super) listed: BTreeSet<u64>,
-    /// The bootstrap id of its directory.
+    /// The bootstrap id of the host's directory.
     pub(super) bootstrap: Option<FoundingId>,
-    /// Whether the census of its directory is over.
+    /// Whether the host's directory has finished its census, in which every host reports its
+    /// groups.
     pub(super) is_complete: bool,
-    /// Whether its cluster has finished a census, has groups, and has other hosts. Without a
-    /// directory: whether the host runs groups. An established host does not switch clusters by
-    /// itself.
+    /// Whether the host's cluster has finished a census, has groups, and has other hosts. For a
+    /// host without a directory: whether it runs groups. An established host does not switch
+    /// clusters by itself.
     pub(super) is_established: bool,
     /// The URL of a host whose directory outranks this host's. It is passed on, because the other
     /// hosts of the outranked directory may know no such URL.
@@ -189,13 +195,16 @@ pub(super) struct Claim {
     pub(super) group: u64,
     pub(super) bootstrap: Option<FoundingId>,
     pub(super) epoch: u64,
+    /// The disk space that the replica needs on the receiver.
     pub(super) bytes: u64,
+    /// Whether the move restores fault tolerance, as opposed to only balancing the hosts.
     pub(super) is_repair: bool,
 }
 
+/// The answer to a request for permits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Grant {
-    /// The wanted moves that may begin.
+    /// The groups whose wanted move may begin.
     pub(super) granted: BTreeSet<u64>,
     /// Why the host accepts no replicas at all.
     pub(super) closed: Option<String>,
@@ -203,9 +212,12 @@ pub struct Grant {
     pub(super) obstacles: BTreeMap<u64, String>,
 }
 
+/// The reasons why the moves of the groups that a host leads are blocked.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Waits {
+    /// The most frequent reasons, each with its number of groups.
     pub(super) sums: Vec<WaitReport>,
+    /// The reason for each requested group that is blocked.
     pub(super) of_groups: BTreeMap<u64, String>,
 }
 

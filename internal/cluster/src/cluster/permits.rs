@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::messages::{Claim, Grant};
 
-/// A permit expires after this time unless its leader renews it, so a dead leader's permits are
-/// freed.
+/// A permit expires after this time unless the leader that holds it renews it, so a dead leader's
+/// permits are freed.
 const PERMITS_LAST: Duration = Duration::from_secs(10);
 
 /// The moves to this host that are under way.
@@ -21,10 +21,11 @@ pub(super) struct Permits {
     /// The number of moves, by the host that leads them.
     moves: BTreeMap<u64, Lease<usize>>,
     /// The bytes reserved for each group. A reservation outlasts its move, because the free disk
-    /// space reflects a new replica only after its state is restored.
+    /// space reflects a new replica only after its snapshot is installed.
     bytes: BTreeMap<u64, Lease<u64>>,
 }
 
+/// An amount that stays reserved for `PERMITS_LAST` after its last renewal.
 struct Lease<T> {
     amount: T,
     renewed: Instant,
@@ -48,9 +49,11 @@ pub(super) struct SpareCapacity {
     pub(super) host: u64,
     /// Why the host accepts no replicas at all.
     pub(super) closed: Option<String>,
+    /// The number of further replicas that `groups_max` allows.
     pub(super) replicas: usize,
     /// The free space above the reserve.
     pub(super) bytes: u64,
+    /// The maximum number of concurrent moves to the host.
     pub(super) moves_max: usize,
 }
 
@@ -114,8 +117,8 @@ impl Permits {
             ..Grant::default()
         };
         for claim in wanted.iter().filter(|_| room.closed.is_none()) {
-            // Moves for balance get only half of the slots, so that every leader's repairs find
-            // one.
+            // Moves that only balance the hosts get half of the slots, so that every leader finds a
+            // slot for moves that restore fault tolerance.
             let moves_max = if claim.is_repair {
                 room.moves_max
             } else {

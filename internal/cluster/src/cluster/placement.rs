@@ -110,6 +110,7 @@ pub(super) fn fill(
 struct Candidate<'a> {
     /// The number of chosen hosts in its zone.
     in_zone: usize,
+    /// The result of `distance`, or zero if all weights are equal.
     distance: u64,
     hash: Reverse<u64>,
     id: u64,
@@ -139,7 +140,8 @@ pub(super) fn host(hosts: &[HostRecord], id: u64) -> Option<&HostRecord> {
     hosts.iter().find(|it| it.id == id)
 }
 
-/// A member that is not in the directory, such as a lone node, does not count as silent.
+/// Whether the link to the host is down. A member that is not in the directory, such as a lone
+/// node, does not count as silent.
 pub(super) fn is_silent(hosts: &[HostRecord], id: u64) -> bool {
     host(hosts, id).is_some_and(|it| it.is_silent)
 }
@@ -148,6 +150,7 @@ pub(super) fn is_removed(hosts: &[HostRecord], id: u64) -> bool {
     host(hosts, id).is_some_and(|it| it.state.is_removed())
 }
 
+/// Whether the host is leaving, and the operator has asked to move its pinned groups too.
 pub(super) fn moves_pinned(hosts: &[HostRecord], id: u64) -> bool {
     host(hosts, id).is_some_and(|it| it.state == HostState::Leaving && it.moves_pinned)
 }

@@ -48,13 +48,13 @@ pub(super) async fn readmit(
         }
     }
 
-    // The changes continue after the timeout.
+    // The membership changes continue even if this wait times out.
     drop(timeout(local.quorum_within(), join_all(changes)).await);
     Ok(Answer::Done)
 }
 
-/// The change that restores the vote. `None` unless this replica leads the same group that `host`
-/// means, and `host` is an unreliable voter of it.
+/// The membership change that restores the vote. `None` unless this replica leads the same group
+/// that `host` means, and `host` is a voter that the leader cannot count on.
 fn readmission(view: &ReplicaView, host: NodeId, vote: &LostVote) -> Option<MembershipChange> {
     let membership = view.membership.as_ref()?;
     let member = membership.members().get(&host)?;

@@ -137,6 +137,7 @@ pub(super) async fn scan(
     }
 }
 
+/// A report with the hosts and zones, and with all counts of groups at zero.
 fn without_groups(hosts: Vec<HostRecord>) -> DirectoryReport {
     let mut report = DirectoryReport::default();
     let mut zones = BTreeMap::<&str, Vec<u64>>::new();
@@ -158,6 +159,7 @@ fn without_groups(hosts: Vec<HostRecord>) -> DirectoryReport {
     DirectoryReport { hosts, ..report }
 }
 
+/// Adds one group's record to the report's totals.
 fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
     match entry.phase {
         Phase::Live => {}
@@ -211,6 +213,7 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
     }
 }
 
+/// The voters that are reachable and have a replica.
 fn usable_voters(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
     let mut usable = without(&group.voters, &group.missing);
     usable.retain(|id| !is_silent(hosts, *id));
@@ -227,8 +230,9 @@ pub fn is_reachable(hosts: &[HostRecord], group: &GroupRecord) -> bool {
     usable_voters(hosts, group).len() > group.voters.len() / 2
 }
 
-/// The group's pending moves, or `None` if it has none. Includes why they are blocked only where no
-/// leader could report that.
+/// The group's pending moves, or `None` if it has none. The group's leader normally reports why
+/// moves are blocked, so the reason is set only if the group has no quorum or no membership change
+/// to make.
 fn planned_move(
     hosts: &[HostRecord],
     group: &GroupRecord,
@@ -288,6 +292,7 @@ pub(super) async fn moves(
     Ok(list)
 }
 
+/// Asks every reachable host, including this one, why its moves are blocked.
 async fn all_waits(local: &LocalContext, groups: &[u64]) -> Vec<Waits> {
     let mut others = local.roster();
     others.retain(|it| it.id != local.id && !it.is_silent && it.state != HostState::Retired);

@@ -32,7 +32,7 @@ pub(super) fn check_group(local: &LocalContext, id: u64) -> Result<(), Problem> 
 }
 
 /// Whether a restore has created the group and not finished loading it. No client has ever used
-/// such a group.
+/// such a group. `None` if this host's copy has no such group, or no reservation for it.
 pub(super) fn awaits_first_state(local: &LocalContext, id: u64) -> Option<bool> {
     let copy = local.copy()?;
     let state = copy.read();
@@ -134,8 +134,9 @@ fn record_of(state: &DirectoryData, subject: &Subject) -> GroupRecord {
     }
 }
 
-/// Whether `is_reserved` holds for the current copy. During a census the copies of former
-/// directories count too, because their reservations may not be inherited yet.
+/// Whether `is_reserved` holds for this host's copy of the current directory. While a new directory
+/// still collects the hosts' groups, the copies of former directories count too, because it may not
+/// have taken over their reservations yet.
 fn any_copy(local: &LocalContext, is_reserved: impl Fn(&DirectoryData) -> bool) -> bool {
     if let Some(copy) = local.copy() {
         let state = copy.read();

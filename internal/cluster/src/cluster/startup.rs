@@ -1,4 +1,5 @@
-//! Makes calls wait while the directory is forming or taking its census.
+//! Makes calls wait while the directory is forming, or is taking its *census*, in which every host
+//! reports its groups.
 //!
 //! Otherwise the first requests to a host that has just started would fail, or be answered from a
 //! stale copy.
@@ -15,8 +16,8 @@ use super::messages::Hello;
 use crate::directory_id::is_rebuilt;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long to wait for a missing host. One that has just started counts as missing until the next
-/// round of greetings.
+/// How long to wait for a host that does not answer. One that has just started counts as missing
+/// until the next round of greetings (see `tasks::formation`).
 const MISSING_HOST_WAIT_MAX: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 

@@ -12,6 +12,7 @@ use crate::api::directory::{GroupRecord, HostRecord, HostState};
 /// The difference between a group's members and its target.
 #[derive(Clone, Debug)]
 pub(super) struct PlacementGap {
+    /// The voters that the group has after all its moves.
     pub(super) target: Vec<u64>,
     /// The hosts that become voters.
     pub(super) incoming: Vec<u64>,
@@ -21,6 +22,7 @@ pub(super) struct PlacementGap {
     pub(super) surplus: Vec<u64>,
     /// The members on leaving hosts that have nowhere to go, and so keep those hosts from retiring.
     pub(super) stranded: Vec<u64>,
+    /// Whether an operator, and not placement, chooses the group's members.
     is_pinned: bool,
 }
 
@@ -81,7 +83,7 @@ impl PlacementGap {
         voters: &[u64],
         unreliable: &[u64],
     ) -> Result<MoveStep, String> {
-        // An aborted move leaves a learner.
+        // Remove surplus learners first. An aborted move leaves one behind.
         if let Some(learner) = self.surplus.first() {
             return Ok(MoveStep {
                 add: None,
@@ -152,8 +154,8 @@ impl PlacementGap {
         goal: &[u64],
         unreliable: &[u64],
     ) -> Option<MoveStep> {
-        // A host that merely restarts is unreliable but not silent. It must not lose its replica to
-        // one that is still loading.
+        // A host that merely restarts is unreliable, but its link is not down. Its replica must not
+        // be replaced by one that is still catching up.
         let is_dead = |id: &u64| is_silent(hosts, *id) && unreliable.contains(id);
         if without(voters, goal).iter().all(is_dead) {
             return None;
@@ -162,8 +164,8 @@ impl PlacementGap {
         let mut urgent = self.clone();
         urgent.surplus.clear();
         urgent.outgoing.retain(is_dead);
-        // Prefer the running move's receiver if it has the log, because it is the quickest
-        // successor. If it does not, it may never catch up.
+        // Prefer the host that the running move adds, if it has caught up, because it is the
+        // quickest replacement. If it has not, it may never do so.
         let rank = |id: &u64| (unreliable.contains(id), !goal.contains(id));
         sort_by_key(&mut urgent.incoming, rank);
 

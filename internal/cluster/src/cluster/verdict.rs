@@ -21,7 +21,7 @@ use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
 use crate::directory_id;
 
-/// Adds the facts that only the directory's layer knows.
+/// Adds to `verdict` the facts that only the directory knows.
 pub(super) fn complete(local: &LocalContext, status: &HostStatus, verdict: &mut HostVerdict) {
     let (_, problem) = condition(local);
     let view = local.view();
@@ -48,7 +48,8 @@ pub(super) async fn is_loss_repaired(local: &LocalContext, lost_at: u64) -> Resu
     let current = local.refreshed().await?;
     current.check_complete()?;
 
-    // A directory that has learned the host's groups after the loss does not know the lost ones.
+    // If the directory learned this host's groups only after the loss, it has no record of the lost
+    // ones.
     let has_earlier_records = directory_id::date_of(current.node.identity().group) <= lost_at
         && !has_reported_since_loss(local).await
         && current.copy.read().is_active(local.id);

@@ -60,7 +60,8 @@ impl ClusterReport {
         let is_split = clusters(&views).is_some();
         let rank = |view: &NodeView| {
             let epoch = view.report.as_ref().map(|report| report.recovery_epoch);
-            // Not every node remembers the version of a silent one.
+            // Prefer a view that has the version, because not every node remembers that of an
+            // unreachable node.
             (
                 is_split && cluster_of(view).is_some(),
                 epoch,
@@ -94,7 +95,8 @@ impl ClusterReport {
         add_backup_troubles(&mut health, &nodes);
         add_task_panics(&mut health, &nodes);
         add_edited_migrations(&mut health, &nodes);
-        // If the operator has asked a stranger directly, it is already reported as a second
+        // These warnings are about strangers: nodes of a different cluster with the same name (see
+        // `strangers`). If the operator has asked one directly, it is already reported as a second
         // cluster.
         if !is_split {
             health.troubles.extend(warnings);

@@ -10,7 +10,7 @@ use crate::api::{HostReport, HostView, NodeView};
 
 /// Describes the split brain and its fix, if the nodes that answer belong to several clusters.
 pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
-    // Both clusters may have the same node ids.
+    // Name each node's URL too, because both clusters may have the same node ids.
     let name = |node: &&NodeView| match &node.url {
         Some(url) => format!("node {} ({})", node.id, printable::line(url)),
         None => format!("node {}", node.id),
@@ -52,8 +52,9 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
         return Some(printable::line(told));
     }
 
-    // A directory that is not ready may be about to merge into another. It counts only if the
-    // operator has named both a stranger and the host that found it.
+    // A directory that is not ready may be about to merge into a different one. It counts only if
+    // the operator has named both a stranger (a host of a different cluster, see `strangers`) and
+    // the host that found it.
     let mut counted = Vec::from_iter(reports().filter(|report| report.directory.is_some()));
     for finder in hosts {
         let is_found = |id| finder.strangers.iter().any(|stranger| stranger.id == id);

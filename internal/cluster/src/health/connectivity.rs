@@ -23,7 +23,8 @@ pub(super) fn down_zones<'a>(hosts: &[HostView], placement: &Placement<'a>) -> V
         .collect()
 }
 
-/// The problems of the hosts that do not answer.
+/// The problems of the hosts that do not answer. `has_outage` says whether some group has no
+/// quorum, in which case the only advice is to start the hosts.
 pub(super) fn silences(
     hosts: &[HostView],
     placement: &Placement<'_>,

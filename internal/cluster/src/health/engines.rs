@@ -10,7 +10,7 @@ use raft_base::printable;
 use super::group::Health;
 use crate::api::{HostReport, NodeView};
 
-/// Adds a difference between the nodes that answer to the health of their group.
+/// Degrades the group's health if the nodes that answer run different engines.
 pub(super) fn compare_engines(health: &mut Health, nodes: &[NodeView]) {
     let engines = nodes
         .iter()
@@ -20,8 +20,8 @@ pub(super) fn compare_engines(health: &mut Health, nodes: &[NodeView]) {
     }
 }
 
-/// Describes the difference between `all` hosts. Returns it only for the first host, so that it is
-/// listed once.
+/// Describes the difference between the engines of `all` hosts. Returns `None` unless `host` is the
+/// first of them, so that the problem is listed once.
 pub(super) fn of_engines(host: &HostReport, all: &[&HostReport]) -> Option<String> {
     if all.first()?.id != host.id {
         return None;

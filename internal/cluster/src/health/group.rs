@@ -71,15 +71,16 @@ impl Health {
         };
 
         let leader = verdict.leader;
-        // The usual advice, to wait for a member or to replace it, would not help or would lose
-        // data.
+        // The leader itself reports why the group cannot work. Report only that: the usual advice,
+        // to wait for a member or to replace it, would not help or would lose data.
         if let (Some(obstacle), None) = (&leader.obstacle, leader.stall()) {
             return Self::new(HealthState::Unavailable, 0, vec![printable::line(obstacle)]);
         }
 
         let group = nodes.iter().find_map(|node| node.group);
         let group_flag = group_flag(group);
-        // The leader is the one that would reject a change.
+        // Use the leader's view of whether placement chooses the members, because the leader would
+        // reject a manual change.
         let is_placed = nodes
             .iter()
             .any(|node| node.id == leader.id && node.is_placed);
@@ -132,7 +133,8 @@ impl Health {
             let obstacle = report.obstacle.as_ref()?;
             Some(format!("node {}: {obstacle}", report.id))
         });
-        // An obstacle names one cause, and there may be more: a missing voter, or a disk that keeps a node from voting.
+        // A node's `obstacle` names only one reason why there is no leader, and there may be more:
+        // a missing voter, or a disk that keeps a node from voting.
         let mut troubles: Vec<String> = obstacles.chain([missing(reports)]).collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
         Self::new(HealthState::Unavailable, 0, troubles)

@@ -18,7 +18,7 @@ pub const AFTER_A_MISMATCH: &str = "docs/operate/repair.md#after-a-mismatch";
 pub const FAULTY_DIGEST: &str = "the digest is faulty, because it differs right after a snapshot is restored. Nothing is healed until \
      the build changes: make the digest independent of hash order, and let the snapshot include the whole state";
 
-/// The first word of a summary, in place of `healthy`.
+/// The first word of a health summary after a healing, in place of `healthy`.
 pub(super) const HEALED: &str = "healed";
 
 /// The maximum number of healings that the status of a cluster of hosts describes in detail.

@@ -43,8 +43,8 @@ pub(super) fn troubles_of(
     troubles
 }
 
-/// The number of the host's replicas whose group may really have no leader. Omits forgotten groups,
-/// and replicas that only await their leader's first message.
+/// The number of the host's replicas whose group may really have no leader. Omits groups that an
+/// operator has given up as lost, and replicas that only await their leader's first message.
 pub(super) fn without_leader(host: &HostReport, all: &[&HostReport]) -> usize {
     if awaits_leaders(host, all) {
         return 0;
@@ -80,7 +80,8 @@ fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
     let with_fault = |fault| faults.get(fault).copied().unwrap_or(0);
     let unrepaired = verdict.count(Finding::Unrepaired);
     let catching_up = verdict.count(Finding::CatchingUp);
-    // A leader's report may be a moment newer than the host's.
+    // A leader's report may be a moment newer than the host's. So a replica that its leader already
+    // lists as `no_vote` may still count as leaderless here.
     let just_heard = with_fault("no_vote")
         .saturating_sub(catching_up)
         .saturating_sub(verdict.count(Finding::OldDisk));
@@ -96,6 +97,7 @@ fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
     host.groups.leaderless <= awaited.min(unrepaired.saturating_add(catching_up))
 }
 
+/// The problems of replicas that a recovery has left out, or that are stopped, starting or missing.
 fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) -> Vec<String> {
     let id = host.id;
     let groups = &host.groups;
@@ -112,7 +114,7 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
     each.into_iter().flatten().collect()
 }
 
-/// Points out set-aside replicas that may end an outage without data loss.
+/// Points out the host's copies of discarded replicas, which may end an outage without data loss.
 pub(super) fn last_copies(host: &HostReport) -> Option<String> {
     let id = host.id;
     let groups = Vec::from_iter(host.verdict.copy_groups.iter().map(u64::to_string));
@@ -335,7 +337,8 @@ pub(super) fn of_machine(host: &HostReport) -> Vec<String> {
     troubles
 }
 
-/// Each host backs up the groups that it leads, so all need the schedule if one has it.
+/// The problem with the host's scheduled backups, if any. Each host backs up the groups that it
+/// leads, so all hosts need the schedule if one has it.
 fn of_backups(host: &HostReport, all: &[&HostReport]) -> Option<String> {
     let id = host.id;
     if let Some(count) = host.verdict.without_backup {
@@ -348,6 +351,7 @@ fn of_backups(host: &HostReport, all: &[&HostReport]) -> Option<String> {
         .then(|| backups::unscheduled("host", id, &groups))
 }
 
+/// As `counted`, but `None` for zero.
 pub(super) fn some(count: usize, noun: &str) -> Option<String> {
     (count > 0).then(|| counted(count, noun))
 }

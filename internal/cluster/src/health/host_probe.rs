@@ -52,7 +52,8 @@ impl HostProbe {
             let shared = host.peers.iter().find(|peer| peer.id == own.get());
             expected.insert(NodeId::new(host.id), shared.map_or(0, |it| it.groups));
             named.extend(host.peers.iter().map(|peer| NodeId::new(peer.id)));
-            // A replica knows its members only when it runs.
+            // The answer may be incomplete: a replica that is still starting does not know its
+            // members.
             is_complete &= host.groups.starting == 0;
         }
         is_complete &= named
@@ -83,7 +84,8 @@ impl HostProbe {
 
         if !self.is_in_service() {
             let mut expected = self.expected.clone();
-            // What the links report is more recent than the poll, so it takes precedence.
+            // The peers also announce these counts over their Raft links. Those are more recent
+            // than the poll, so they take precedence.
             expected.extend(&status.health.expected);
             verdict.count_missing(status, expected);
         }

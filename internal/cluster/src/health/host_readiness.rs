@@ -22,7 +22,8 @@ const PEERS_LINK_WITHIN: Duration = Duration::from_secs(2);
 /// host stops waiting for them.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
 /// A host may enter service with one lost replica for every this many ready ones. One lost replica
-/// is always allowed.
+/// is always allowed. *Lost* means missing, without its data or its vote, or with a slow state
+/// machine.
 const READY_PER_LOST: usize = 10;
 
 /// The state of a host at one moment.
@@ -34,7 +35,7 @@ pub(crate) struct Observation {
     pub(crate) ready: usize,
     pub(crate) disk_is_stalled: bool,
     pub(crate) peers_are_electing: bool,
-    /// Whether a host that shares a group with this one was never heard.
+    /// Whether this host has never heard from some host with which it shares a group.
     pub(crate) has_unheard_peer: bool,
     pub(crate) answers: Answers,
 }
@@ -61,8 +62,10 @@ pub enum Answers {
 pub(crate) struct HostReadiness {
     started: Instant,
     is_in_service: bool,
-    /// The lowest number of awaited replicas so far. A drop below it counts as progress.
+    /// The lowest number so far of replicas that are lost, starting or in an election. A drop below
+    /// it counts as progress.
     least_awaited: usize,
+    /// When the replicas last made progress.
     progressed: Instant,
 }
 
@@ -93,16 +96,19 @@ impl HostReadiness {
         let has_waited = now >= self.started + PEERS_LINK_WITHIN;
         self.has_replicas(host, now)?;
         has_heard_peers(host, has_waited)?;
-        // Enter service for good only then, because a host that has not answered yet may still
-        // expect replicas here.
+        // Entering service is permanent, and a host that has not answered yet may still expect
+        // replicas here. So wait for all answers, or for `PEERS_LINK_WITHIN` and a ready replica.
         self.is_in_service = host.answers == Answers::All || (has_waited && host.ready > 0);
         Ok(())
     }
 
+    /// Fails while the host must wait for its replicas. It stops waiting for a few that have made
+    /// no progress for `PROGRESS_WITHIN`.
     fn has_replicas(&mut self, host: &Observation, now: Instant) -> Result<(), String> {
         let verdict = &host.verdict;
         let catching_up = verdict.count(Finding::CatchingUp);
-        // An unrepaired replica that knows no members also counts as missing.
+        // A replica that still lacks its data, and knows no members, also counts as missing. So
+        // take the maximum, not the sum.
         let lost = verdict.missing.max(verdict.count(Finding::Unrepaired))
             + verdict.count(Finding::OldDisk)
             + verdict.count(Finding::SlowMachine);

@@ -59,7 +59,8 @@ pub struct HostHealth {
     /// A lower bound on the number of groups that commit, but have a missing or unreliable member.
     #[serde(default)]
     under_replicated_groups: usize,
-    /// Whether a leader reports a healing. That does not affect the state.
+    /// Whether a leader reports that a member's diverged state was replaced. That does not affect
+    /// `state`.
     #[serde(default)]
     was_healed: bool,
     pub summary: String,
@@ -84,8 +85,8 @@ impl HostsReport {
             )
         });
 
-        // Check this before removing duplicates, because the hosts of two clusters may have the
-        // same ids.
+        // Look for a second cluster before removing duplicates, because the hosts of two clusters
+        // may have the same ids.
         let split = second_cluster(&hosts);
         let warnings = strangers::warnings("host", hosts.iter().flat_map(|host| &host.strangers));
 
@@ -198,7 +199,7 @@ impl HostHealth {
                 has_outage(host, &reports)
                     || (knows_all_leaders && has_stopped_group(host, &reports))
             });
-        // Clients of such a group may read and write two different states.
+        // Two groups have the same id or name, so clients may read and write two different states.
         let has_conflict =
             directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
         let reserved = restores::reserved_groups(directory);
@@ -367,9 +368,9 @@ fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
     without_leader(host, all) > 0 || host.verdict.count(Finding::Unavailable) > 0
 }
 
-/// Whether a group that this host leads has a conflict. A follower's report of one may be outdated.
-/// A leader's can be told apart, because it comes with a fault of the member that the leader
-/// ignores.
+/// Whether a group that this host leads shares its id with a different group on one of its members.
+/// A follower's report of such a conflict may be outdated. A leader's report can be told apart,
+/// because the leader ignores that member, and so also finds the group degraded.
 fn leads_conflict(host: &HostReport) -> bool {
     host.verdict.count(Finding::Conflict) > 0 && host.verdict.count(Finding::Degraded) > 0
 }

@@ -53,8 +53,8 @@ impl Listed {
             .filter(|it| it.only_voting.is_empty())?;
         let ready = &self.ready;
         let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
-        // Check both sides: a replica knows of its new disk before its leader does, and a host that
-        // has just died lists nothing.
+        // Check both the replica's own report and the leader's: a replica knows of its new disk
+        // before its leader does, and a host that has just died lists nothing.
         let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
         let is_changing = verdict.has(Finding::Changing);
         let is_voter = voters.clone().any(|voter| voter == id);
@@ -90,7 +90,8 @@ impl Listed {
     }
 
     fn add(&mut self, host: u64, report: GroupReport) {
-        // A rival is not a replica of the recorded group, so it is listed only if nothing else is.
+        // A rival belongs to a different group with the same id. So it is listed only if no replica
+        // of the recorded group is.
         if report.is_rival != self.report.is_rival {
             if self.report.is_rival {
                 *self = Self::new(host, report);

@@ -57,7 +57,7 @@ pub(super) fn trouble_of(
             });
             &format!("keep its data, and start a program there that understands this: {reason}")
         }
-        // The group needs a learner only as a spare.
+        // A learner's other faults are not reported, because the group needs it only as a spare.
         _ if !member.voter => return None,
         Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
         Fault::OldDisk => {
@@ -76,7 +76,7 @@ pub(super) fn trouble_of(
                 "the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})"
             ));
         }
-        // It is behind.
+        // With any other fault, the member is only behind.
         _ => "wait until it has caught up before you stop another node",
     };
 
@@ -130,10 +130,11 @@ pub(super) fn missing(reports: &[&NodeReport]) -> String {
 pub(super) fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
     let report = node.report.as_ref()?;
     let is_member = leader.members.iter().any(|member| member.id == report.id);
-    // An empty node that is being repaired is not new. It was a member once, and would wait for its
-    // repair in vain.
+    // A node that knows no members is new, and waits to be added, unless it is being repaired. Such
+    // a node was a member once, and would wait for its repair in vain.
     let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
-    // Otherwise the leader's report is the older one, or different advice applies to the node.
+    // Trust the leader's member list only if it is at least as new as the node's. A node of a
+    // different recovery epoch gets different advice.
     let leader_knows = report.recovery_epoch == leader.recovery_epoch
         && report.membership_at <= leader.membership_at;
     (!is_member && !waits_to_be_added && leader_knows).then(|| {
@@ -162,8 +163,8 @@ pub(super) fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
     })
 }
 
-/// The advice for a replica whose data is useless. `if_lone` is the advice for a lone node, which
-/// would cost a host all its other groups.
+/// The advice for a replica whose data is useless. `if_lone` is the advice for a lone node. A host
+/// must not follow it, because it would lose all its other groups.
 fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     let id = node.id;
     match node.group {

@@ -52,7 +52,9 @@ impl Placement<'_> {
 
     /// The zones without which some group is not known to keep its quorum. Every group can lose `tolerance` hosts.
     pub(super) fn needed_zones(&self, tolerance: u64) -> Vec<String> {
-        // The directory knows which hosts are silent, but not which have a full disk or lack their votes.
+        // The directory knows which hosts are unreachable, but not which have a full disk or lack
+        // their votes. So doubt each host that it counts as working, but that does not answer or
+        // has a fault.
         let is_doubtful = |host: &HostRecord| {
             !host.is_silent
                 && (!self.answers(host.id) || !faults_of(host.id, self.reports).is_empty())

@@ -40,8 +40,9 @@ pub fn set_strangers_apart(own: &mut NodeView, others: &mut Vec<NodeView>, confi
         .map(|member| member.id)
         .collect();
 
-    // A leading cluster that lists this node is a real split brain, not a stranger. This node may
-    // have bootstrapped again on a new disk, and so know none of its former members.
+    // A node of a cluster that has a leader and lists this node as a member shows a real split
+    // brain, and is not a stranger. This node may have bootstrapped again on a new disk, and so
+    // know none of its former members.
     let own_id = own.id;
     let is_rival = |report: &NodeReport| report.leader.is_some() && has_member(report, own_id);
     let is_stranger = |view: &mut NodeView| {
@@ -96,7 +97,8 @@ pub fn set_strange_hosts_apart(
     directory: Option<&DirectoryReport>,
     views: &mut Vec<HostView>,
 ) {
-    // After a restart, a host does not know the members for a moment.
+    // For a moment after a restart, a host has no records of the members, and so cannot tell who is
+    // a stranger.
     let Some(records) = directory.filter(|records| !records.hosts.is_empty()) else {
         return;
     };

@@ -137,8 +137,8 @@ impl<'a> Verdict<'a> {
     /// Whether the group can commit, once the nodes `removed` have left it. Unlike
     /// [`Self::tolerance`], this ignores faults that only delay a commit briefly.
     pub fn commits(&self, removed: &[u64]) -> bool {
-        // Use the leader's flag, because the state of a member that is being probed or sent a
-        // snapshot does not show its lag.
+        // Use the leader's `is_stalled`, because the state of a member that is being probed or sent
+        // a snapshot does not show its lag.
         let stalls = removed.is_empty() && self.leader.is_stalled;
         !stalls && commits(self.voter_sets(removed), |id| self.evidence(id))
     }
@@ -160,8 +160,9 @@ impl<'a> Verdict<'a> {
         let voters = || self.voter_sets(&[]).flatten();
         let works = |id| self.fault(id).is_none() && self.evidence(id).can_serve();
         let keeps_serving = self.only_votes(node) || voters().any(|id| id != node && works(id));
-        // If several state machines hang, they must not block the rollout of their fix. Stopping a
-        // node that cannot serve costs no service.
+        // If the state machine of `node` is behind, count the others that are behind as reliable.
+        // Several hung state machines must not block the rollout of their fix, and stopping a node
+        // that cannot serve costs no service.
         let is_applying = |id| self.fault(id) == Some(Fault::Applying);
         let is_reliable = |id| {
             works(id)
@@ -169,7 +170,8 @@ impl<'a> Verdict<'a> {
                 || (is_applying(node) && is_applying(id))
         };
 
-        // A change that adds such a learner may be waiting for its upgrade.
+        // A learner that needs an upgrade is always safe to stop. The membership change that adds
+        // it may be waiting for that upgrade.
         let is_learner = voters().all(|id| id != node);
         if is_learner && self.evidence(node).is_outdated {
             return StopEffect::Nothing;
@@ -254,7 +256,8 @@ fn evidence_of(
     evidence.lacks_state = has(MemberFault::Stateless);
     evidence.is_corrupt = has(MemberFault::Corrupt) || evidence.lacks_state;
     evidence.is_outdated = has(MemberFault::Outdated);
-    // The leader learns of the end of a backlog only with its next heartbeat.
+    // The leader learns only with its next heartbeat that the member's state machine has caught up,
+    // so prefer the member's own report.
     let has_applied = report.is_some_and(|it| it.applied >= leader.committed);
     evidence.has_backlog = has(MemberFault::Applying) && !has_applied;
     evidence.is_unmigrated = view.and_then(Unmigrated::of).is_some();
@@ -304,7 +307,8 @@ pub fn has_vote(raft: &RaftStatus) -> bool {
 pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
     let mut evidence = own_evidence(report, epoch);
 
-    // A fault of the node itself explains more than the lack of a leader.
+    // Check the leader and the membership only if the node itself can serve, because its own fault
+    // is the more useful reason.
     if evidence.can_serve() {
         let obstacle = report.obstacle.as_deref();
         report

@@ -20,7 +20,7 @@ const STALLS: &str = "no write commits";
 /// follows it.
 const MARK: &str =
     "its disk is of a different cluster than those of some other nodes: its bootstrap id is ";
-/// The kind of the event that stands for each condition.
+/// For each condition, the kind of the event by which 0.1.8 reports it.
 const CONDITION_EVENTS: [(ConditionKind, &str); 5] = [
     (ConditionKind::TlsRejected, "tls_reload_failed"),
     (ConditionKind::SnapshotUnloadable, "snapshot_unloadable"),
@@ -41,7 +41,7 @@ const ONLY_IN_VIEW: [&str; 7] = [
 
 type Object = Map<String, Value>;
 
-/// The type of a JSON object.
+/// Which type of report a JSON object holds.
 #[derive(Clone, Copy)]
 enum Kind {
     Report,
@@ -113,7 +113,7 @@ fn add_missing_fields(kind: Kind, object: &mut Object) {
     }
 }
 
-/// Empty if the field is missing or null.
+/// The string in the field `name`. Empty if the field is missing or null.
 fn text<'a>(object: &'a Object, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }

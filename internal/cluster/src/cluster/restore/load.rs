@@ -34,9 +34,11 @@ struct LoadGuard<'a> {
 struct Upload {
     restore: u64,
     subject: Subject,
+    /// The fencing token: one more than that of the previous upload.
     number: u64,
 }
 
+/// Implements `Restores::load`. `work` replaces the group's state with the backup.
 pub(super) async fn load(
     local: &LocalContext,
     restore: Option<u64>,
@@ -98,8 +100,8 @@ pub(super) async fn load(
     Ok(entry)
 }
 
-/// The restore that has reserved this group, if any. When an operator restores a single file into
-/// the group, the file replaces that restore's backup.
+/// The restore that has reserved this group, if any. When an operator restores a single backup file
+/// into the group, that file takes the place of the restore's own backup.
 fn restore_of(local: &LocalContext, subject: &Subject) -> Option<u64> {
     let copy = local.copy()?;
     let table = &copy.read().restores;
@@ -107,8 +109,9 @@ fn restore_of(local: &LocalContext, subject: &Subject) -> Option<u64> {
     table.held(restore, subject).is_ok().then_some(restore)
 }
 
-/// Records the restore of a single file, if possible. That restore must work without the directory,
-/// and only the choice of later backups depends on the record.
+/// Records in the directory, if possible, that a group without a reservation was restored from a
+/// single backup file. Such a restore must work without the directory, and only the choice of later
+/// backups depends on the record.
 async fn note_unreserved(local: &LocalContext, group: Lineage, entry: LogId) {
     let last = LastRestore {
         index: entry.index.get(),
@@ -147,6 +150,7 @@ impl Upload {
         committed.map_err(|problem| Problem::unavailable(&problem))
     }
 
+    /// Returns once the restore is cancelled, or this upload is no longer the latest.
     async fn superseded(&self, current: &CurrentReplica) {
         let is_latest = || {
             let state = current.copy.read();

@@ -139,7 +139,8 @@ impl<'a> Restores<'a> {
             .ok_or_else(|| rejected(&"a different command has ended the restore meanwhile"))
     }
 
-    /// A page of the groups that a restore has left, without the first `skip`. Empty after the last one.
+    /// A page of the groups that a restore has yet to load, without the first `skip`. Empty after
+    /// the last one.
     ///
     /// # Errors
     /// Status 503 if the directory is not ready.
@@ -227,7 +228,8 @@ impl<'a> Restores<'a> {
         check_subjects(&subjects)?;
         commit(self.local, changes.clone()).await?;
 
-        // A group that a cancelled restore has created must be gone before its name is free, or is reserved again.
+        // A cancelled restore may have created groups. Take them out of service before their names
+        // are freed or reserved again. Repeating the changes then completes the step.
         let current = self.local.current()?;
         let doomed = doomed(&current.copy.read(), &subjects);
         if doomed.is_empty() {
@@ -258,8 +260,9 @@ pub(super) fn inheritance(former: &DirectoryData) -> Vec<Command> {
         .collect()
 }
 
-/// The groups that a cancellation sets aside. An unnamed group stays, because a backup could never
-/// be restored under its id again.
+/// The groups that a cancelled restore has created, and that must be taken out of service (see
+/// `set_aside`). An unnamed group stays, because a backup could never be restored under its id
+/// again.
 fn doomed(state: &DirectoryData, subjects: &[Subject]) -> Vec<Lineage> {
     let is_cancelled = |subject| {
         let reservation = state.restores.reservations.get(subject);

@@ -64,13 +64,15 @@ pub(in crate::cluster) async fn answer(
     }
 }
 
+/// Takes this host's replica of a reserved group out of service, and keeps a copy of its data.
 async fn discard(local: &LocalContext, group: Lineage) -> Result<Answer, Problem> {
     let current = ready(local).await?;
     let Some(Holding::Replica(view)) = local.holdings(&[group.id]).await?.pop() else {
         return Ok(Answer::Done);
     };
 
-    // The question may come after a cancellation, and the replica may be of a different group with this id.
+    // The request may arrive after the restore was cancelled, and the replica may belong to a
+    // different group with this id.
     let is_meant = view.bootstrap.is_none() || view.bootstrap == group.bootstrap;
     if !is_meant || !current.copy.read().is_group_reserved(group.id) {
         return Ok(Answer::Failed(

@@ -50,7 +50,8 @@ pub(super) async fn prepare(
         .await?;
     group.is_restoring = true;
 
-    // With too few hosts the group stays placed, and so gets its other replicas when hosts join.
+    // Pin the group only if it has all its voters. With too few hosts, placement stays in charge of
+    // it, so that it gets its other replicas when hosts join.
     let holder = current.copy.read().holder(&subject);
     let is_new = holder.map(|it| it.lineage) != reservation.former;
     let has_all_voters = target
@@ -89,8 +90,8 @@ fn new_group(state: &DirectoryData, subject: &Subject, target: &RestoreTarget) -
     }
 }
 
-/// Sets the group aside if it cannot commit a backup, because too many voters have stopped or have
-/// no replica. A silent host does not count, because it may return.
+/// Takes the group out of service if it cannot commit a backup, because too many voters have
+/// stopped or have no replica. An unreachable host does not count, because it may return.
 async fn give_up_if_stopped(
     local: &LocalContext,
     current: &CurrentReplica,

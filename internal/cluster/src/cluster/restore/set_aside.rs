@@ -12,7 +12,8 @@ use crate::cluster::messages::RestoreQuestion;
 use crate::cluster::placement::without;
 use crate::cluster::state::{Command, GroupChange, GroupEntry, Lineage};
 
-/// Records the group as destroyed once too few replicas are left for a quorum. Repeat it after an error.
+/// Asks each member to discard its replica, and records the group as destroyed once too few
+/// replicas are left for a quorum. Repeat the call after an error.
 pub(super) async fn set_aside(
     local: &LocalContext,
     current: &CurrentReplica,
@@ -38,7 +39,7 @@ pub(super) async fn set_aside(
         )));
     }
 
-    // A silent member sets its replica aside when it returns.
+    // An unreachable member sees this record when it returns, and then discards its replica.
     let change = GroupChange::Destroyed {
         bootstrap: group.bootstrap,
         at: entry.members.as_of,

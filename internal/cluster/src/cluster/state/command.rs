@@ -10,7 +10,8 @@ use super::restores::RestoreChange;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Starts a census. The directory is new or was recovered, so it may lack groups.
+    /// Starts a *census*, in which every host reports its groups. The directory is new or was
+    /// recovered, so it may lack groups.
     BeginCensus {
         epoch: u64,
     },
@@ -51,9 +52,11 @@ pub(crate) enum HostChange {
         zone: Option<String>,
         weight: Option<u32>,
     },
+    /// An operator removes the host. With `moves_pinned`, its replicas of pinned groups move too.
     Remove {
         moves_pinned: bool,
     },
+    /// Ends the removal of a leaving host, if no group has it as a member.
     Retire,
     /// An operator says that the host's data is gone, so the census does not wait for it.
     Lost,
@@ -71,7 +74,7 @@ pub(crate) enum GroupChange {
     Led(GroupEntry),
     /// A replica that is not the leader, or a former directory, knows the group.
     Seen(GroupEntry),
-    /// A host sets or clears its note that it disagrees with the record.
+    /// A host sets or clears its `Note`, which says how its replica differs from the record.
     Note {
         host: u64,
         note: Option<Note>,
@@ -81,9 +84,11 @@ pub(crate) enum GroupChange {
         bootstrap: Option<FoundingId>,
         at: Position,
     },
+    /// Gives the group up as lost. `label` is used only if the group has no record.
     Forget {
         label: String,
     },
+    /// Sets the replica count. `None` pins the group to its current members.
     SetReplicas(Option<u8>),
 }
 

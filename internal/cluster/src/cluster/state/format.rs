@@ -118,7 +118,7 @@ impl DirectoryData {
         Ok(state)
     }
 
-    /// Empty until a command of format 2 is applied.
+    /// The records that need format 2. Empty until a command of that format is applied.
     fn extras(&self) -> Vec<Extra> {
         let mut extras = Vec::new();
         extras.extend(self.is_upgraded.then_some(Extra::Upgraded));

@@ -22,8 +22,8 @@ impl DirectoryData {
         let mut group = match (known, change) {
             (_, GroupChange::Reserve(new)) => self.reserve(id, new)?,
             (Some(known), _) => self.changed(known.clone(), change),
-            // This empty replica may belong to a group that is in use. A `Creating` record could
-            // later be abandoned, and that group with it.
+            // The reporting host has an empty replica, which may belong to a group that is in use.
+            // A `Creating` record could later be abandoned, which would discard that group.
             (None, GroupChange::Seen(new)) if self.is_complete && new.phase == Phase::Creating => {
                 return Err(format!("this directory has not reserved group {id}"));
             }
@@ -63,7 +63,8 @@ impl DirectoryData {
     }
 
     fn changed(&self, mut group: GroupEntry, change: &GroupChange) -> GroupEntry {
-        // During a census, the record of a creation may be outdated, and the group in use.
+        // During a census, while the hosts still report their groups, a `Creating` record may be
+        // outdated, and its group in use.
         let is_unused = group.phase == Phase::Creating && self.is_complete;
 
         match change {
@@ -90,7 +91,7 @@ impl DirectoryData {
             }
             GroupChange::Forget { .. } if group.exists() => group.phase = Phase::Forgotten,
             GroupChange::SetReplicas(replicas) => group.replicas = *replicas,
-            // The change has come too late.
+            // The change no longer applies to the record in its current phase.
             GroupChange::Reserve(_)
             | GroupChange::Abandon
             | GroupChange::Reassign(_)
@@ -157,14 +158,15 @@ impl GroupEntry {
     fn follow_leader(&mut self, reported: &Self, is_complete: bool) {
         let is_different = self.differs_from(reported.bootstrap);
         let is_accepted = match self.phase {
-            // An abandoned group never changes its members. So other members mean a different
-            // group, which a joining host has brought along.
+            // An abandoned group never changes its members. So a report with other members is about
+            // a different group with this id, which a joining host has brought along.
             Phase::Abandoned => reported.members.all().any(|it| !self.members.contains(it)),
             Phase::Creating => {
                 let is_on_its_hosts = reported.members.all().any(|it| self.members.contains(it));
                 self.label == reported.label && (is_on_its_hosts || !is_complete)
             }
-            // A second group takes the id only when nothing is left of the first.
+            // A different group takes over the id only once every member of the recorded group has
+            // noted that it has no replica of that group.
             Phase::Live if is_different => {
                 self.members.all().all(|it| self.notes.contains_key(&it))
             }
@@ -226,7 +228,8 @@ impl GroupEntry {
             Some(note) => self.notes.insert(host, note),
             None => self.notes.remove(&host),
         };
-        // The other members may overrule this host, so its note alone never frees a name.
+        // One voter has destroyed the group without a quorum, and the other members may overrule
+        // it. So its note alone ends only an unnamed group, and never frees a name.
         let is_destroyed = note == Some(Note::DestroyedAlone)
             && former != note
             && self.members.voters.contains(&host);

@@ -13,7 +13,8 @@ pub(crate) const WEIGHT_DEFAULT: u32 = 100;
 const WEIGHT_MAX: u32 = 10_000;
 const ZONE_BYTES_MAX: usize = 64;
 const ADDRESS_BYTES_MAX: usize = 1_024;
-/// Every host that is not retired is a member of the directory's group, which has a limit too.
+/// The maximum number of hosts that are not retired. Each is a member of the directory's own Raft
+/// group, whose size is limited too.
 const HOSTS_MAX: usize = 1_000;
 
 impl DirectoryData {
@@ -154,7 +155,7 @@ impl DirectoryData {
                 && host.state == HostState::Retired
             {
                 host.state = HostState::Leaving;
-                // The operator may have chosen it for a pinned group.
+                // The operator may have made this host a member of a pinned group on purpose.
                 host.moves_pinned = false;
                 host.decisions += 1;
             }

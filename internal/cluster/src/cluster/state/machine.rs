@@ -40,7 +40,7 @@ pub(crate) struct LocalCopy {
     state: RwLock<DirectoryData>,
     /// Incremented with each change.
     revision: AtomicU64,
-    /// The records that have changed since they were last taken.
+    /// The groups whose records have changed since the `watch` task last emptied this backlog.
     pub(crate) news: Mutex<Backlog>,
 }
 
@@ -146,7 +146,7 @@ impl DirectoryData {
             Command::Host(id, change) => {
                 let host = self.revised_host(*id, change)?;
                 if host.state == HostState::Retired {
-                    // A retired host can no longer clear its own notes.
+                    // A retired host can no longer clear its own notes in the group records.
                     for group in self.groups.values_mut() {
                         group.notes.remove(id);
                     }
@@ -168,7 +168,9 @@ impl DirectoryData {
         Ok(())
     }
 
-    /// A forgotten group may return while its name is reserved. It has data, so a cancellation must not destroy it.
+    /// Handles a forgotten group that becomes live again while a restore has reserved its name or
+    /// id. The group has data, so this marks it as the reservation's former group, which cancelling
+    /// the restore does not destroy.
     fn keep_if_returned(&mut self, id: u64) {
         let Some(entry) = self.groups.get(&id) else {
             return;

@@ -1,4 +1,8 @@
-//! The records of the directory. The order of their fields and variants is part of the stored format.
+//! The records of the directory. The order of their fields and variants is part of the stored
+//! format.
+//!
+//! A *census* is the phase in which every host reports its groups to a new, rebuilt or recovered
+//! directory. The `cluster` module defines the other terms.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -44,6 +48,7 @@ pub(crate) struct HostEntry {
     /// may be running without a directory.
     pub(crate) stated: Option<Profile>,
     pub(crate) state: HostState,
+    /// Whether the host's removal also moves its replicas of pinned groups.
     pub(crate) moves_pinned: bool,
     /// Counts operator changes and retirements. Among the copies of former directories, the record
     /// with the highest count is the latest.
@@ -65,11 +70,13 @@ pub(crate) struct GroupEntry {
     /// Whether the record is based only on a host's catalog. Set only during a census.
     pub(crate) is_tentative: bool,
     pub(crate) phase: Phase,
-    /// `None` if the group is pinned.
+    /// The number of voters that placement maintains. `None` if the group is pinned: an operator
+    /// chooses its members.
     pub(crate) replicas: Option<u8>,
+    /// The bootstrap id, which tells apart groups with the same id. `None` until it is reported.
     pub(crate) bootstrap: Option<FoundingId>,
     pub(crate) members: Members,
-    /// The hosts that disagree with the record. Each host maintains its own note.
+    /// The hosts whose replica differs from the record, and how. Each host maintains its own note.
     pub(crate) notes: BTreeMap<u64, Note>,
 }
 
@@ -129,18 +136,19 @@ impl DirectoryData {
             return None;
         }
 
-        // A tentative record may be that of an abandoned creation.
+        // A tentative record is based only on a host's catalog, and may describe an abandoned
+        // creation.
         self.claims(name)
             .rfind(|(_, it)| it.phase == Phase::Live && !it.is_tentative)
     }
 
-    /// Whether a restore keeps clients from this name.
+    /// Whether a restore has reserved this name, so that clients must not get its group.
     pub(crate) fn is_name_reserved(&self, name: &str) -> bool {
         self.restores.has_reservations()
             && self.restores.is_reserved(&Subject::Name(name.to_owned()))
     }
 
-    /// Whether a restore keeps clients from the group with this id.
+    /// Whether a restore has reserved the group with this id, so that clients must not get it.
     pub(crate) fn is_group_reserved(&self, id: u64) -> bool {
         if !self.restores.has_reservations() {
             return false;
@@ -272,7 +280,8 @@ impl GroupEntry {
         self.is_named && self.exists()
     }
 
-    /// Whether something with this bootstrap id is known to belong to a different group.
+    /// Whether a replica or tombstone with this bootstrap id is known to belong to a different
+    /// group.
     pub(crate) fn differs_from(&self, bootstrap: Option<FoundingId>) -> bool {
         self.bootstrap
             .zip(bootstrap)

@@ -1,10 +1,12 @@
 //! The directory's records of restores, and the rules for changing them. The order of fields and
 //! variants is part of the stored format.
 //!
-//! A restore must survive the death of its command without exposing half-restored groups. So it
-//! reserves all its groups before it creates or changes any, and no client gets a reserved group. A
-//! reservation ends when the group's leader reports that it has loaded the backup. The remaining
-//! reservations are therefore the restore's remaining work.
+//! A restore must survive the death of the operator's command without exposing half-restored
+//! groups. So it reserves all its groups before it creates or changes any, and no client gets a
+//! reserved group. A reservation ends when the group's leader reports that it has loaded the
+//! backup. The remaining reservations are therefore the restore's remaining work.
+//!
+//! A reservation is for a *subject*: a group's name or, if it has none, its id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::restore::{LastRestore, Subject};
 
 const RESTORES_MAX: usize = 100;
-/// As many as the cluster directory has records.
+/// The same limit as for the directory's group records.
 const RESERVATIONS_MAX: usize = 4_000_000;
 /// How long a finished restore is remembered. Its command may be killed after the last group, and
 /// repeating it within this time does not restore every group again.
@@ -27,20 +29,26 @@ pub(crate) struct RestoreTable {
     pub(crate) revision: u64,
     pub(crate) restores: BTreeMap<u64, RestoreEntry>,
     pub(crate) reservations: BTreeMap<Subject, Reservation>,
+    /// The last restore of each group that has been restored.
     restored: BTreeMap<Lineage, LastRestore>,
-    /// The subjects that are reserved in any former copy. They stay reserved until the census has
-    /// shown which copy is the latest.
+    /// The subjects that are reserved in any copy of a former directory. They stay reserved until
+    /// every host has reported its copies, because only then is the latest copy known.
     doubted: BTreeSet<Subject>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RestoreEntry {
+    /// Identifies the restore, so that a repeated command resumes it.
     pub(crate) key: String,
+    /// The command that resumes the restore, for messages.
     pub(crate) command: String,
+    /// Whether it restores the whole cluster. Only one such restore may be unfinished.
     pub(crate) is_whole: bool,
+    /// Whether all its groups are reserved. Only then may it create and load groups.
     pub(crate) is_sealed: bool,
+    /// The number of groups that it has loaded.
     pub(crate) done: u64,
-    /// In seconds since 1970.
+    /// When it was last begun or resumed, or last finished a group, in seconds since 1970.
     pub(crate) active_at: u64,
 }
 
@@ -77,7 +85,9 @@ pub(crate) struct Lineage {
 pub(crate) enum RestoreChange {
     /// Adds a restore, unless one has the same key.
     Begin(RestoreEntry),
+    /// Records that the restore has reserved all its groups.
     Seal(u64),
+    /// Removes a restore that has no reservations left.
     End(u64),
     Group {
         restore: u64,
@@ -99,17 +109,22 @@ pub(crate) enum ReservationChange {
     Reserve {
         backup_time: u64,
     },
-    /// The group's leader is about to load a backup. Of two with the same number, only the first is accepted.
+    /// The group's leader is about to load a backup. Of two uploads with the same number, only the
+    /// first is accepted.
     Load {
         upload: u64,
     },
+    /// The upload has loaded the backup into `group` at the log index `index`. Ends the
+    /// reservation.
     Finish {
         upload: u64,
         group: Lineage,
         index: u64,
         date: u64,
     },
+    /// The backup was rejected, so the former group may serve again.
     Release,
+    /// Ends the reservation. If the restore has created a group, only marks it as cancelled.
     Cancel,
 }
 
@@ -194,7 +209,7 @@ impl RestoreTable {
         Ok(())
     }
 
-    /// The restores that have groups left.
+    /// The restores that still have reservations.
     fn unfinished(&self) -> BTreeSet<u64> {
         self.reservations.values().map(|it| it.restore).collect()
     }
@@ -209,8 +224,8 @@ impl RestoreTable {
             return Ok(());
         }
 
-        // If the operator mistypes the command to resume, a second restore would discard the writes
-        // to the groups that are done.
+        // Allow only one restore of the whole cluster. If the operator mistypes the command to
+        // resume, a second restore would discard the writes to the groups that are done.
         let rival = self
             .restores
             .iter()
@@ -326,7 +341,8 @@ impl RestoreTable {
             Some(known) => known.former,
             None => holder.filter(|it| it.is_live).map(|it| it.lineage),
         };
-        // An empty group that is about to be destroyed must not get a backup, and then writes.
+        // A group that a cancelled restore has created is about to be destroyed. It must not get a
+        // backup, and then client writes, so its reservation stays cancelled.
         let is_doomed = known.is_some_and(|it| it.stage == ReservationStage::Cancelled)
             && holder.is_some()
             && matches!(subject, Subject::Name(_));
@@ -430,7 +446,8 @@ impl RestoreTable {
 }
 
 impl RestoreEntry {
-    /// Whether the restore is forgotten at this date, provided that it has no groups left.
+    /// Whether the restore's entry may be dropped at `date`, in seconds since 1970, provided that
+    /// it has no reservations left.
     pub(crate) fn is_outdated(&self, date: u64) -> bool {
         let was_taken_over = self.is_sealed && self.done == 0;
         was_taken_over || date.abs_diff(self.active_at) >= FINISHED_LASTS_SECONDS

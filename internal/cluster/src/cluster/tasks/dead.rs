@@ -13,10 +13,11 @@ use crate::cluster::local::{ANSWER_WITHIN, LocalContext};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::state::{Command, HostChange};
 
+/// Tracks, on the directory's leader, how long each unreachable (silent) host has been so.
 pub(super) struct DeadWatch {
     hosts: DeadHosts,
     last_look: Instant,
-    /// The events of the last check, so that none is repeated.
+    /// The event texts of the last check, so that none is logged twice.
     told: Vec<String>,
 }
 

@@ -5,8 +5,10 @@
 //! greatest, so a rebuilt directory supersedes the former one. The host that it joins through is
 //! its *guide*.
 //!
-//! Two rules prevent split brain: no host leaves an established cluster for a different one, and a
-//! disk that has had a directory never bootstraps a second.
+//! Two rules prevent split brain: no host leaves an established cluster (see `Ties` in `messages`)
+//! for a different one, and a disk that has had a directory never bootstraps a second. A host that
+//! must not serve, because a greater directory has rejected it or not admitted it yet, records an
+//! `Exclusion`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
@@ -36,8 +38,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A host that knows no other host waits this long before it bootstraps. It may have lost its disk,
 /// and its cluster needs time to reach it.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-/// The minimum number of joining hosts that bootstrap because they list each other. Two may do so
-/// by mistake, for instance through a load balancer.
+/// If all hosts are set to join, and their configurations list exactly each other, they bootstrap
+/// only if there are this many. Two may list each other by mistake, for instance through a load
+/// balancer.
 const MUTUAL_HOSTS_MIN: usize = 3;
 
 pub(super) struct Formation {
@@ -45,7 +48,8 @@ pub(super) struct Formation {
     pause: Duration,
     /// The host that has last answered at each URL.
     answered: BTreeMap<String, u64>,
-    /// The message of the last round, if this empty host found two clusters and joined neither.
+    /// The message that the last round has for operators, if this host has never had a directory,
+    /// found two clusters, and joined neither.
     choice: Option<String>,
 }
 
@@ -79,8 +83,9 @@ impl Task for Formation {
             Some(_) if self.choice.is_some() => {}
             Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
             _ if own.is_led => {
-                // Lift only an exclusion that this directory has superseded. An unrelated second
-                // cluster stays out of service even while the first one is silent.
+                // Lift the exclusion only if this host's directory is greater than the excluding
+                // one, or is of the same cluster. A host of an unrelated second cluster stays out
+                // of service even while the first cluster is unreachable.
                 local.contacts.lock().exclusion.take_if(|it| {
                     own.directory
                         .is_some_and(|own| own > it.directory || are_related(own, it.directory))
@@ -99,7 +104,8 @@ impl Task for Formation {
                         return Ok(Some(PAUSE_MIN));
                     }
 
-                    // The host may have lost its replica during the greetings.
+                    // Read the disk again: the host may have deleted a replica of a directory
+                    // during the greetings.
                     if read_disk(local).await?.former.is_none() {
                         begin(local).await?;
                     }
@@ -178,7 +184,8 @@ impl Formation {
             silent
         };
         if own.directory.is_none() && unanswered.is_empty() != own.reaches_all {
-            // Greet again at once, because the host that will bootstrap is waiting for this change.
+            // This host's `reaches_all` has changed. Greet again at once, because the host that
+            // will bootstrap is waiting for it.
             local.inboxes.formation.wake();
         }
         contacts.unanswered = Some(unanswered);
@@ -220,7 +227,8 @@ fn may_bootstrap(local: &LocalContext, own: &Hello, others: &[Hello]) -> bool {
     are_new && first == Some(own.id)
 }
 
-/// Whether each host that this one is to join lists the same hosts, as the `[peers]` of a cluster's first hosts do.
+/// Whether enough hosts have answered at the URLs in the configuration of `host`, and they all list
+/// the same hosts, as the `[peers]` of a cluster's first hosts do.
 fn list_each_other<'a>(host: &Hello, all: impl Iterator<Item = &'a Hello>) -> bool {
     let listed = &host.ties.listed;
     let agreeing = all.filter(|it| it.ties.listed == *listed).count();
@@ -241,8 +249,8 @@ fn join_only_each_other(all: &[Hello]) -> bool {
     ids.len() > 1 && all.iter().all(is_waiting)
 }
 
-/// The message for operators if this empty host sees both the cluster of `guide` and a second one.
-/// Nothing shows which is the right one, so the host joins neither.
+/// The message for operators if this host has never had a directory, and sees both the cluster of
+/// `guide` and a second one. Nothing shows which is the right one, so the host joins neither.
 fn choice_of_clusters(own: &Hello, guide: &Hello, others: &[Hello]) -> Option<String> {
     if own.recorded_directory().is_some() {
         return None;
@@ -289,7 +297,8 @@ fn share_groups(local: &LocalContext, others: &[Hello]) -> bool {
 
 /// Asks to join the directory of `guide`.
 async fn follow(local: &LocalContext, own: Hello, guide: &Hello) -> Result<(), Problem> {
-    // A recovery has left this replica out. Erase it, and the leader will send a new one.
+    // The directory was recovered without this host's replica. Erase the replica, and the leader
+    // will send a new one.
     if let Some(id) = own
         .directory
         .filter(|_| guide.directory == own.directory && guide.epoch > own.epoch)
@@ -313,7 +322,8 @@ async fn follow(local: &LocalContext, own: Hello, guide: &Hello) -> Result<(), P
         _ => None,
     };
 
-    // Being admitted by a host of this host's own, outranked directory must not lift the exclusion.
+    // The guide may belong to this host's own, superseded directory. Being admitted there must not
+    // lift the exclusion.
     if reason.is_some() || local.outranked().is_none() {
         set_exclusion(local, guide, reason);
     }
@@ -354,6 +364,8 @@ fn set_exclusion(local: &LocalContext, guide: &Hello, reason: Option<String>) {
     });
 }
 
+/// The admin URLs of all hosts that this one knows: from the configuration, announcements,
+/// greetings, and its copies of directories.
 fn all_urls(local: &LocalContext) -> BTreeSet<String> {
     let mut urls = BTreeSet::from_iter(local.environment.configured_urls());
     urls.extend(local.environment.announced_urls());
@@ -385,7 +397,8 @@ fn all_urls(local: &LocalContext) -> BTreeSet<String> {
     urls
 }
 
-/// The hosts that need no greeting.
+/// The hosts that need no greeting, because they are reachable, have joined this host's working
+/// directory, and have not announced a higher-ranking one.
 fn settled_hosts(local: &LocalContext) -> Vec<HostRecord> {
     let own = local.hello();
     let is_ready = own.is_led && local.current().is_ok_and(|it| it.check_complete().is_ok());
@@ -403,8 +416,8 @@ fn settled_hosts(local: &LocalContext) -> Vec<HostRecord> {
     hosts
 }
 
-/// Gives the transport addresses to try for unreachable hosts, because those in the memberships may
-/// be outdated. The last suggestion is tried first.
+/// Gives the transport further addresses to try for unreachable hosts, because those in the
+/// memberships may be outdated. The last suggestion is tried first.
 async fn suggest_addresses(local: &LocalContext) -> Result<(), Problem> {
     let mut peers = Vec::from_iter(local.roster().iter().map(|it| peer(it.id, &it.address)));
     peers.extend(
@@ -442,7 +455,8 @@ pub(in crate::cluster) async fn rebuild(local: &LocalContext) -> Result<(), Prob
         )));
     }
 
-    // The census would not know which hosts to wait for, so this would bootstrap a second cluster.
+    // No reachable host belongs to the cluster, so a new directory would not know whose groups to
+    // wait for. It would bootstrap a second cluster.
     if hellos.iter().all(Hello::is_outsider) && !join_only_each_other(&hellos) {
         return Err(rejected(&format!(
             "host {} was removed from its cluster or has never joined it, and reaches none of its hosts: rebuild the directory \
@@ -465,7 +479,8 @@ pub(in crate::cluster) async fn rebuild(local: &LocalContext) -> Result<(), Prob
     Ok(())
 }
 
-/// Creates a directory with this host as its only voter. It decides nothing before its census has ended.
+/// Creates a directory with this host as its only voter. The directory decides nothing until every
+/// host has reported its groups.
 async fn begin(local: &LocalContext) -> Result<(), Problem> {
     let copied = local.options.copies.all().first().map(|(id, _)| *id);
     let greeted = local

@@ -22,14 +22,15 @@ use crate::cluster::report::condition;
 const STEADY_FOR: Duration = Duration::from_secs(5);
 /// Stop waiting for replicas that have made no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
-/// Limits the requests to a host that is down.
+/// The maximum number of requests to each host, which may be down.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) async fn run(local: Arc<LocalContext>) {
     if await_replicas(&local).await.is_err() {
         return; // The host has stopped.
     }
-    // A host that is new to the directory gets its leaderships with the moves.
+    // A host that has reported all its groups since its start is new to the directory. It gets its
+    // leaderships as replicas move to it.
     if local.has_told_groups.load(Ordering::Relaxed) {
         return;
     }

@@ -66,6 +66,7 @@ pub(super) fn start(local: &Arc<LocalContext>, autopilot: Autopilot) -> JoinSet<
     running
 }
 
+/// A `supervised` task that runs the rounds of a `Task`. `new` creates its state at each start.
 fn in_rounds<T: Task>(
     local: &Arc<LocalContext>,
     name: &'static str,
@@ -73,8 +74,8 @@ fn in_rounds<T: Task>(
 ) -> BoxFuture<'static, ()> {
     let mut has_run = false;
     supervised(local, name, move |local| {
-        // The task's backlog was lost in the panic, and an idle cluster sends no further signal. So
-        // examine every group.
+        // This is a restart after a panic, which has lost the task's backlog. An idle cluster sends
+        // no further signal, so examine every group.
         if has_run {
             T::inbox(&local.inboxes).add(&Backlog {
                 has_all: true,
@@ -86,6 +87,7 @@ fn in_rounds<T: Task>(
     })
 }
 
+/// Runs the future from `start`. After a panic, records an event and starts it again.
 fn supervised<F: Future<Output = ()> + Send + 'static>(
     local: &Arc<LocalContext>,
     name: &'static str,

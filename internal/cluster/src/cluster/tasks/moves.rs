@@ -43,17 +43,20 @@ const WANTED_MAX: usize = 64;
 
 pub(super) struct Moves {
     backlog: Backlog,
-    /// The roster for which the moves are planned. `hosts_since` is when the inputs of placement
-    /// last changed.
+    /// The host records for which the moves are planned.
     hosts: Vec<HostRecord>,
+    /// When the inputs of placement (see `shares`) last changed.
     hosts_since: Instant,
+    /// When all unfinished moves were last planned again.
     reviewed: Instant,
+    /// The next move of each misplaced group that this host leads.
     moves: BTreeMap<u64, Move>,
     /// The membership changes that this host awaits. Each returns its group, and the reason if it has failed.
     changes: JoinSet<(u64, Option<String>)>,
     /// The groups of those changes.
     changing: BTreeSet<u64>,
-    /// The groups that pause until the next review, with the reason.
+    /// The groups whose move has failed or was denied a permit, with the reason. They wait until
+    /// all moves are planned again.
     paused: BTreeMap<u64, String>,
     /// The hosts at which this one holds permits.
     receivers: BTreeSet<u64>,
@@ -63,6 +66,7 @@ struct Move {
     stage: MoveStage,
     /// The host that gets a replica. `None` if the change needs no permit.
     to: Option<u64>,
+    /// The request for the permit.
     claim: Claim,
     /// Whether that host is the group's preferred leader, and so gets the leadership after the
     /// move.
@@ -71,7 +75,9 @@ struct Move {
 
 #[derive(PartialEq)]
 enum MoveStage {
+    /// The move cannot begin, for this reason.
     Blocked(String),
+    /// This change may begin once it is permitted.
     Ready(MembershipChange),
     /// A change is under way, and this one aborts or supersedes it.
     Obsolete(MembershipChange),
@@ -109,7 +115,7 @@ impl Task for Moves {
 
         let permitted = self.ask_for_permits(local).await;
         if !permitted.is_empty() {
-            // A leader with an outdated roster would undo the moves of its predecessor.
+            // With outdated host records, this leader would undo the moves of the previous one.
             current.refresh().await?;
             if local.roster() != self.hosts {
                 return Ok(Some(Duration::ZERO));
@@ -178,14 +184,15 @@ impl Moves {
         }
     }
 
+    /// Plans the next move of each of `groups`, and updates the reasons why moves are blocked.
     async fn plan(
         &mut self,
         local: &LocalContext,
         current: &CurrentReplica,
         groups: &[u64],
     ) -> Result<(), Problem> {
-        // The record follows the membership, so skip the replica if the record shows no move to
-        // make.
+        // The record follows the group's membership, so examine a replica only if it has a planned
+        // move, or if its record shows a move to make.
         let is_open = |id: &u64| {
             let state = current.copy.read();
             let entry = state
@@ -305,6 +312,7 @@ impl Moves {
         permitted
     }
 
+    /// Starts the group's planned change in the background, unless its receiver is no longer `to`.
     fn begin(&mut self, local: &Arc<LocalContext>, group: u64, to: Option<u64>) {
         let planned = self.moves.get_mut(&group).filter(|it| it.to == to);
         let Some((planned, node)) = planned.zip(local.host.node(GroupId::new(group))) else {
@@ -323,8 +331,8 @@ impl Moves {
         self.changes.spawn(async move {
             let changed = node.change_membership(change).await;
             if let Some(successor) = successor.filter(|_| changed.is_ok()) {
-                // Without this a new host would lead nothing. A failure is harmless: the move is
-                // complete.
+                // Without this transfer, a new host would lead no group. A failure is harmless: the
+                // move is complete.
                 let _ = node
                     .transfer_leadership(TransferTarget::Node(successor))
                     .await;
@@ -361,8 +369,8 @@ async fn request(local: &LocalContext, to: u64, moves: &[&Move]) -> Answer {
         .collect();
     let sizes = local.environment.state_bytes(groups).await;
     let claim = |planned: &Move| {
-        // The receiver needs space for both a whole snapshot and the state machine's files that it
-        // restores from it.
+        // The receiver needs space for both a whole snapshot and the files that its state machine
+        // writes when it installs the snapshot.
         let files = sizes.get(&planned.claim.group).copied().unwrap_or(0);
         Claim {
             bytes: planned.claim.bytes.max(files).saturating_add(files),

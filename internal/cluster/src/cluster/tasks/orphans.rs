@@ -18,7 +18,7 @@ use crate::cluster::placement::host;
 
 #[derive(Default)]
 pub(super) struct Orphans {
-    /// The last group of the last round.
+    /// Where the next round continues in the list of leaderless groups. `None` to start a new pass.
     after: Option<GroupId>,
     /// The number of passes over all groups.
     passes: usize,

@@ -3,8 +3,9 @@
 //! The groups' own logs are the authority, so the records fall behind whenever a group changes.
 //! This task reports each difference, and the directory adopts a group that has no record.
 //!
-//! In the other direction, it sets a replica aside, but only if no caller was ever given its group,
-//! if that group has committed its destruction, or if it was forgotten and cannot return.
+//! In the other direction, it takes a replica out of service and keeps a copy of its data. It does
+//! so only if no caller was ever given the group, if the group has committed its destruction, or if
+//! the group was *forgotten* (given up as lost) and cannot return.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ const GRACE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Records {
     backlog: Backlog,
-    /// The groups with such a difference, and when it was first seen.
+    /// The groups to compare again, because they have such a difference, and when it was first
+    /// seen.
     doubted: BTreeMap<u64, Instant>,
 }
 
@@ -45,6 +47,7 @@ pub(super) struct Records {
 #[derive(Default)]
 struct Reconciliation {
     commands: Vec<Command>,
+    /// The groups whose replica is to be taken out of service.
     discards: Vec<u64>,
     /// The groups to bootstrap here, because the caller that was creating them seems to be gone.
     starts: Vec<u64>,
@@ -147,8 +150,8 @@ impl Records {
             return Ok(());
         }
 
-        // Before acting, compare again with a current copy. This one may be far behind, for example
-        // after a disk loss.
+        // Before acting, refresh the copy and compare again. The copy may be far behind, for
+        // example after a disk loss.
         current.refresh().await?;
         let duties = self.compare(local, current, groups).await?;
         current.update(duties.commands).await?;
@@ -194,8 +197,8 @@ impl Records {
                 && view.leader.is_some_and(|it| state.is_retired(it.get()))
                 && state.groups.contains_key(&id)
             {
-                // A retired leader has no directory until a record lists it as a member again, so
-                // report in its place.
+                // The group's leader is on a retired host, which has no directory until a record
+                // lists it as a member again. So report in the leader's place.
                 let report = GroupChange::of_member(view, local.options.default_replicas());
                 duties
                     .commands
@@ -205,8 +208,8 @@ impl Records {
 
             if is_forgotten_without_leader(&state, id, &holding) {
                 local.forgotten.lock().insert(id);
-                // Keep polling, because neither a host's retirement nor a successor for the name
-                // signals a change of this group.
+                // Keep polling. The replica may be discarded once a host retires or a new group
+                // takes the name, and neither event puts this group in the backlog.
                 self.doubted.insert(id, since);
             } else {
                 local.forgotten.lock().remove(&id);
@@ -250,7 +253,8 @@ fn news(state: &DirectoryData, holding: &Holding, replicas: u8) -> Option<GroupC
         return None;
     }
 
-    // A rival must not take over the name unless an operator has forgotten the recorded group.
+    // A different group with the same id must not take over the name, unless an operator has
+    // forgotten the recorded group.
     let record = state.groups.get(&view.info.id.get());
     if record.is_some_and(|it| it.claims_name() && it.differs_from(view.bootstrap)) {
         return None;
@@ -259,8 +263,8 @@ fn news(state: &DirectoryData, holding: &Holding, replicas: u8) -> Option<GroupC
     GroupChange::of_leader(view, replicas).or_else(|| {
         let mut entry = GroupEntry::of_replica(view, replicas);
         // An old catalog record has no bootstrap id, so a replica that failed to start may have
-        // data. Assume that only after the census, because the guess must not confirm an unfinished
-        // creation.
+        // data although it shows none. Assume so only once all hosts have reported their groups,
+        // because before that the guess could mark an unfinished creation as live.
         let may_have_data =
             view.state == GroupState::Stopped && !entry.is_named && state.is_complete;
         if view.bootstrap.is_none() && !may_have_data {
@@ -272,12 +276,16 @@ fn news(state: &DirectoryData, holding: &Holding, replicas: u8) -> Option<GroupC
     })
 }
 
+/// What a host must do about a difference between a group's record and its own replica.
 enum Duty {
+    /// Set or clear this host's note in the record.
     Note(Option<Note>),
+    /// Create this host's replica of a group that is being created.
     Start,
-    /// The replica belongs to an abandoned creation.
+    /// Discard the replica: its creation was abandoned, or was given different voters.
     DiscardUnused,
-    /// The replica has missed the destruction of its group, or is of a forgotten group that cannot return.
+    /// Discard the replica: it has missed the destruction of its group, or belongs to a forgotten
+    /// group that cannot return.
     DiscardRemains,
 }
 
@@ -339,7 +347,8 @@ fn is_forgotten_without_leader(state: &DirectoryData, id: u64, holding: &Holding
     view.state == GroupState::Leaderless && state.groups.get(&id).is_some_and(is_forgotten)
 }
 
-/// Whether the replica of a forgotten group waits in vain: its name has a successor, or too few voters are left for a quorum.
+/// Whether the replica of a forgotten group should stop waiting for a leader: a new group has the
+/// name, or too few voters are left for a quorum.
 fn is_left_behind(state: &DirectoryData, entry: &GroupEntry, own: u64, view: &ReplicaView) -> bool {
     // An operator has brought this replica back, or has recovered it.
     let is_wanted = view.is_revived || view.epoch.get() > entry.members.as_of.epoch;
@@ -381,8 +390,9 @@ fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
     is_empty(view) && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
 }
 
-/// During a census: reports the hosts that this one knows, and its copies of former directories.
-/// Those copies are the only trace of groups whose hosts are all lost.
+/// While the directory collects the hosts' groups (the census): reports the hosts that this one
+/// knows, and its copies of former directories. Those copies are the only trace of groups whose
+/// hosts are all lost.
 async fn tell_former_knowledge(
     local: &LocalContext,
     current: &CurrentReplica,
@@ -398,13 +408,14 @@ async fn tell_former_knowledge(
             continue;
         }
         if former.read().is_upgraded {
-            // Upgrade before adding the hosts, because a dead host would become a member that never
-            // reports its version. On a failure the leader tries again later.
+            // Upgrade the directory's format before adding the hosts. The upgrade needs every
+            // member's version, and a dead host would become a member that never reports it. On a
+            // failure the leader tries again later.
             let _ = current.update(vec![Command::Upgrade]).await;
         }
 
-        // Reservations go before the records. Otherwise clients could resolve a reserved name to
-        // its empty group.
+        // The reservations of restores go before the group records. Otherwise clients could resolve
+        // a reserved name to its empty group.
         commands.extend(inheritance(&former.read()));
         commands.extend(
             former
@@ -424,8 +435,8 @@ async fn tell_former_knowledge(
     known.extend(local.contacts.lock().hellos.keys());
     commands.extend(known.into_iter().map(|id| expect(id, HostEntry::unknown())));
 
-    // The other hosts report mostly the same, so check each batch for duplicates as late as
-    // possible.
+    // The other hosts report mostly the same, and `update` drops what the copy already has. Sending
+    // small batches lets it drop the most.
     for slice in commands.chunks(SLICE) {
         current.update(slice.to_vec()).await?;
     }

@@ -1,8 +1,9 @@
 //! The housekeeping that only the directory's leader does.
 //!
-//! It keeps the directory's own membership in line with the list of hosts, ends the census, retires
-//! hosts that no group needs, removes dead hosts, and cleans up creations and destructions whose
-//! caller is gone. All timeouts count from the start of its leadership.
+//! It keeps the directory's own membership in line with the list of hosts, ends the census (in
+//! which every host reports its groups), retires hosts that no group needs, removes dead hosts, and
+//! cleans up creations and destructions whose caller is gone. All timeouts count from the start of
+//! its leadership. A host is *silent* while the link to it is down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,14 +42,17 @@ const RETIRE_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) struct Roster {
     autopilot: Autopilot,
+    /// The directory and the term that this state belongs to. The state is reset when either
+    /// changes.
     leadership: Option<(GroupId, Term)>,
     dead: DeadWatch,
     backlog: Backlog,
-    /// Since when each host is silent.
+    /// For each silent host, when it became silent.
     silent: BTreeMap<u64, Instant>,
-    /// Since when each leaving host is in no group.
+    /// For each leaving host that is in no group, when that was first seen.
     unused: BTreeMap<u64, Instant>,
-    /// Since when each group is being created, or is half destroyed.
+    /// For each group that is being created, or that one member has destroyed without a quorum,
+    /// when that was first seen.
     unfinished: BTreeMap<u64, Instant>,
     /// The hosts' states as last announced in events.
     told: Vec<HostRecord>,
@@ -116,7 +120,7 @@ impl Task for Roster {
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
 
-        // This is rejected until every member has reported its version.
+        // The upgrade to format 2 is rejected until every member has reported its version.
         let is_upgraded = current.update(vec![Command::Upgrade]).await.is_ok();
 
         let is_calm = is_in_place
@@ -220,7 +224,8 @@ impl Roster {
         is_in_place
     }
 
-    /// Five voters, or three in a smaller cluster, placed like those of any group.
+    /// The voters that the directory should have: five, or three in a smaller cluster, placed like
+    /// those of any group.
     fn wanted_voters(&self, view: &ReplicaView, hosts: &[HostRecord]) -> Vec<u64> {
         let mut voters = Members::of(view).voters;
         voters.retain(|id| {
@@ -262,6 +267,8 @@ impl Roster {
             .collect()
     }
 
+    /// The commands that end overdue creations and destructions. A creation whose id the caller has
+    /// chosen cannot be abandoned, so its voters on removed, silent hosts are replaced instead.
     async fn end_unfinished(
         &mut self,
         local: &LocalContext,
@@ -318,7 +325,8 @@ impl Roster {
                 return Some(Command::Group(*id, GroupChange::Abandon));
             }
 
-            // The voters that stay take part in only one of the two attempts, so only one can elect a leader.
+            // A first election needs every initial voter, and each kept voter takes part in only
+            // one of the old and the new attempt. So only one attempt can elect a leader.
             let mut kept = entry.members.voters.clone();
             kept.retain(|it| !is_removed(hosts, *it) || !is_silent(hosts, *it));
             if kept == entry.members.voters {
@@ -347,8 +355,8 @@ fn wanted_members(current: &CurrentReplica, hosts: &[HostRecord]) -> BTreeMap<u6
             .hosts
             .get(&host.id)
             .is_some_and(|it| it.stated.is_some());
-        // A lost host never reports its version, and would block the commands of format 2 that the
-        // census may need.
+        // A lost host never reports its version. As a member, it would block the commands of format
+        // 2 that the census may need.
         let is_lost = host.is_silent
             && host.state.is_removed()
             && state
@@ -366,7 +374,8 @@ fn wanted_members(current: &CurrentReplica, hosts: &[HostRecord]) -> BTreeMap<u6
         .into_map()
 }
 
-/// `None` if there is nothing to change, or if the change would cost fault tolerance now.
+/// The change that makes `wanted` the voters. `None` if there is nothing to change, or if the
+/// change would cost fault tolerance now.
 fn change_of_voters(view: &ReplicaView, wanted: &[u64]) -> Option<MembershipChange> {
     let members = Members::of(view);
     let is_reliable =

@@ -12,8 +12,8 @@ use super::task::{Round, SECOND, Task};
 use crate::cluster::inbox::{Inbox, Inboxes};
 use crate::cluster::local::LocalContext;
 
-/// The pause before a snapshot grows by this for each record, so that snapshots take a fixed share
-/// of the time.
+/// The pause before a snapshot grows by this much for each group record, so that a large directory
+/// does not spend a larger share of its time on snapshots.
 const PAUSE_PER_RECORD: Duration = Duration::from_millis(1);
 
 #[derive(Default)]

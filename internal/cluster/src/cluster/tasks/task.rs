@@ -24,8 +24,8 @@ pub(super) trait Task: Send + 'static {
     fn round(&mut self, local: &Arc<LocalContext>) -> impl Future<Output = Round> + Send;
 }
 
-/// Runs the task until it is dropped. The first round waits for the signal from the first survey of
-/// the host.
+/// Runs the task until it is dropped. The first round waits until the `watch` task has examined the
+/// host and sent its first signal.
 pub(super) async fn run<T: Task>(local: Arc<LocalContext>, mut task: T) {
     let signal = &T::inbox(&local.inboxes).signal;
     let mut next = None;

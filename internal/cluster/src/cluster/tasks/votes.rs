@@ -21,7 +21,8 @@ use crate::cluster::readmission::is_superseded;
 
 #[derive(Default)]
 pub(super) struct Votes {
-    /// The last group of the last round.
+    /// Where the next round continues in the list of affected groups. `None` to start from the
+    /// first.
     after: Option<GroupId>,
 }
 
@@ -33,7 +34,7 @@ impl Task for Votes {
     }
 
     async fn round(&mut self, local: &Arc<LocalContext>) -> Round {
-        // Check the directory's replica separately, because the host's findings omit it.
+        // Check the directory's replica separately, because the host's health findings omit it.
         let view = local.view();
         let directory = view.directory.iter().filter(|it| is_superseded(local, it));
         let mut groups = Vec::from_iter(directory.map(|it| it.info.id.get()));

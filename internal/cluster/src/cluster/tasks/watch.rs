@@ -1,7 +1,13 @@
-//! Watches the host and its copy of the directory, and wakes the tasks that a change concerns.
+//! Watches the host and its copy of the directory, and wakes the other background tasks, so that
+//! they need not poll.
 //!
-//! The other tasks therefore need not poll. This one never waits for the network, so the shared
-//! view stays current while they do.
+//! Each pass takes a *survey*: the host's links, its replicas of directories, and the groups whose
+//! replicas have changed. It publishes the first two as the shared `LocalView`. It then wakes
+//! `roster`, `orphans`, `snapshots` and `votes` on every pass, and `formation`, `records` and
+//! `moves` if the `ClusterOutline` has changed or every group must be examined. `records` and
+//! `moves` also wake for any changed group.
+//!
+//! This task never waits for the network, so the view stays current while the other tasks do.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,16 +21,23 @@ use tokio::time::sleep;
 use crate::cluster::local::{LocalContext, LocalView};
 use crate::cluster::state::{Backlog, HostEntry};
 
+/// The minimum time between two passes. Changes that arrive meanwhile are handled in one pass.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The cluster-wide state, as opposed to that of single groups. A change here concerns every task.
+/// The cluster-wide state, as opposed to that of single groups. Each pass compares it with the
+/// previous one to detect a change.
 #[derive(PartialEq)]
 struct ClusterOutline {
     links: BTreeMap<u64, LinkState>,
+    /// The newest directory of which this host has a replica.
     directory: Option<GroupId>,
+    /// The older directories of which this host still has a replica.
     superseded: Vec<GroupId>,
+    /// The leader of `directory`.
     leader: Option<u64>,
+    /// The log entry with the membership of `directory`.
     membership_at: Option<LogId>,
+    /// The host records in this host's copy.
     hosts: BTreeMap<u64, HostEntry>,
 }
 
@@ -50,6 +63,7 @@ pub(super) async fn run(local: Arc<LocalContext>) {
         *local.view.lock() = Arc::clone(&view);
 
         let copy = local.copy();
+        // The groups whose records have changed since the last pass.
         let mut news: Backlog = copy
             .as_ref()
             .map(|it| std::mem::take(&mut *it.news.lock()))
@@ -63,6 +77,7 @@ pub(super) async fn run(local: Arc<LocalContext>) {
             membership_at: view.directory.as_ref().map(|it| it.membership_at),
             hosts: copy.map(|it| it.read().hosts.clone()).unwrap_or_default(),
         };
+        // On the first pass, and with a different directory, any record may be new.
         news.has_all |= last
             .as_ref()
             .is_none_or(|it| it.directory != outline.directory);
@@ -72,6 +87,8 @@ pub(super) async fn run(local: Arc<LocalContext>) {
             }
         }
 
+        // `roster` examines only changed records. `records` and `moves` also examine the groups
+        // whose replica on this host has changed.
         inboxes.roster.add(&news);
         news.groups.extend(survey.changed.iter().map(|it| it.get()));
         inboxes.records.add(&news);
