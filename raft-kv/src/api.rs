@@ -46,7 +46,7 @@ pub const ROLE: &str = "raft-role";
 /// The response to a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
-    /// The index of the entry that made them.
+    /// The index of the log entry that made the changes.
     pub index: u64,
     /// The term of that entry.
     pub term: u64,
@@ -142,7 +142,7 @@ pub struct ChangeRequest {
 pub struct DigestReport {
     /// The node.
     pub id: u64,
-    /// The last command contained.
+    /// The log index of the last command in that state.
     pub applied: u64,
     /// The number of keys.
     pub keys: u64,

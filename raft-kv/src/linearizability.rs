@@ -29,11 +29,11 @@ pub struct Register {
 /// The known facts about the period in which the register had a value.
 #[derive(Clone, Copy, Debug)]
 struct Stretch {
-    /// The beginning of the write; `None` if the value was never written.
+    /// When the value's write began. `None` if the value was never written.
     write_began: Option<Moment>,
-    /// The end of the operation that ended first.
+    /// The earliest end among the write and the reads of the value.
     first_end: Moment,
-    /// The beginning of the operation that began last.
+    /// The latest beginning among the write and the reads of the value.
     last_beginning: Moment,
     is_read: bool,
     is_acknowledged: bool,
@@ -112,7 +112,8 @@ impl Register {
     }
 
     fn stretch(&mut self, value: Option<Value>) -> &mut Stretch {
-        // The time without a value counts as written before everything else.
+        // The initial absence of a value counts as a write that was acknowledged before everything
+        // else.
         let is_initial = value.is_none();
         self.values.entry(value).or_insert(Stretch {
             write_began: is_initial.then_some(0),

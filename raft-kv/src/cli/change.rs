@@ -69,7 +69,8 @@ impl Cas {
             let version = self.expected.if_version;
             return Ok(version.map_or(Condition::Absent, Condition::ChangedBy));
         };
-        // A key is the first result of a listing with itself as the prefix.
+        // Read the key's value and version with a listing: a key is the first result when it is its
+        // own prefix.
         let first = ReadOptions {
             prefix: self.key.clone(),
             limit: Some(1),
@@ -144,7 +145,8 @@ fn bytes_of(value: &str) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// The exit code if nothing was done, or the outcome is unknown.
+/// Prints the error, and returns the exit code, which tells "nothing was done" from "the outcome is
+/// unknown".
 fn not_done(error: &ClientError) -> ExitCode {
     complain(format_args!("kv: {error}"));
     match error {
@@ -155,7 +157,7 @@ fn not_done(error: &ClientError) -> ExitCode {
     }
 }
 
-/// Writes bytes unchanged.
+/// Writes bytes to the standard output, unchanged.
 fn put_out(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     out.write_all(bytes)

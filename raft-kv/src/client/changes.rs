@@ -5,8 +5,9 @@
 //! the cluster must recognize a retry.
 //!
 //! Most clients are a command line with a single write, for which opening a session would be
-//! wasteful. So the first write is a named request, which takes one log entry. A client that writes
-//! more then opens one session for all further writes.
+//! wasteful. So the first write is a *named request* (see `raft_core::sessions`), which is
+//! deduplicated without a session, and takes one log entry. A client that writes more then opens
+//! one session for all further writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,10 +27,11 @@ use super::session::LazySession;
 use crate::api::Changed;
 use crate::kv::{Change, Command, Done, Effect, KEY_BYTES_MAX};
 
-/// The changes of one client.
+/// The state for the writes of one client.
 #[derive(Debug)]
 pub(super) struct Changes {
     session: LazySession,
+    /// Whether the client has started its first write, so that further ones use the session.
     has_begun: AtomicBool,
 }
 
@@ -96,8 +98,9 @@ impl Changes {
             ..LIMITS
         };
         match execute_once(sender, command.clone(), limits, now, left()).await {
-            // The time came from an earlier leader or from a server that does not lead, or the
-            // table of named requests is full.
+            // The request was not applied, so fall back to the session. Either `now` was outdated,
+            // because it came from an earlier leader or from a follower, or the table of named
+            // requests is full.
             Err(
                 SessionError::Expired {
                     outcome: Outcome::NeverApplied,
@@ -112,6 +115,8 @@ impl Changes {
         self.session.close(within).await;
     }
 
+    /// Converts a session's error into the client's, which says whether the write may have been
+    /// applied.
     fn told(&self, error: &SessionError, within: Duration) -> ClientError {
         let last = match error {
             SessionError::Unanswered { .. } => self.session.proposer().servers().trouble(),
@@ -134,7 +139,7 @@ async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
         let server = sender.servers().best().await;
         match server.status(deadline).await {
             Ok(report) => return ClusterTime::from_micros(report.time),
-            // Any time will do: the write itself will be rejected, or not be sent.
+            // Any time will do: the write itself will be rejected too, or will not be sent.
             Err(error) if error.is_rejected() || Instant::now() >= deadline => {
                 return ClusterTime::ZERO;
             }

@@ -242,11 +242,13 @@ async fn ask(
                 Err(error) if error.is_rejected() => {
                     return Err(ClientError::Rejected(error.to_string()));
                 }
-                // This will not change, and there is no other server to ask.
+                // The server will stay in its old recovery epoch, and there is no other server to
+                // ask.
                 Err(error @ CallError::Outdated { .. }) if servers.len() == 1 => {
                     return Err(ClientError::Rejected(error.to_string()));
                 }
-                // The deadline has cut this attempt short, so the failure before it says more.
+                // The deadline has cut this attempt short, so report the previous failure, which
+                // says more.
                 Err(_) if Instant::now() >= deadline && !last.is_empty() => break,
                 Err(error) => last = error.to_string(),
             }

@@ -30,12 +30,13 @@ struct SendQueue {
     servers: Arc<Servers>,
     waiting: Mutex<Waiting>,
     next_number: AtomicU64,
+    /// Limits the HTTP requests in flight.
     requests: Semaphore,
     /// The newest term in which an entry was acknowledged.
     term: AtomicU64,
 }
 
-/// The commands that are not sent yet, by number.
+/// The commands that have not been sent yet, in the order of their arrival.
 type Waiting = BTreeMap<u64, Command>;
 
 #[derive(Debug)]
@@ -47,6 +48,7 @@ struct Command {
 const REQUESTS_MAX: usize = 4;
 const COMMANDS_TOGETHER_MAX: usize = 256;
 const BYTES_TOGETHER: usize = 256 << 10;
+/// The error for a command that was certainly not applied, and may be retried.
 const NOBODY: ProposeError = ProposeError::NotLeader { leader: None };
 
 impl Sender {
@@ -79,7 +81,7 @@ impl Sender {
             && bytes < BYTES_TOGETHER
             && let Some((_, command)) = waiting.pop_first()
         {
-            // Otherwise its caller has gone.
+            // Skip a command whose caller has stopped waiting.
             if !command.answer.is_closed() {
                 bytes += command.bytes.len();
                 taken.push(command);
@@ -111,16 +113,19 @@ impl Sender {
                 self.0.term.fetch_max(id.term.get(), Ordering::Relaxed);
                 Applied { id, response }
             });
-            // Fails if the caller waits no more.
+            // Fails only if the caller has stopped waiting.
             let _ = command.answer.send(told);
         }
     }
 
+    /// Records the error's text for the user, and converts the error for the session, which decides
+    /// whether to retry.
     fn failed(&self, error: &CallError, bytes: usize) -> ProposeError {
         self.0.servers.note(error.to_string());
         match error {
             _ if error.is_unknown() => ProposeError::ForwardLost,
-            // The server has said why.
+            // Any error that the session does not retry will do. The user gets the server's reason,
+            // which was recorded above.
             _ if error.is_rejected() => ProposeError::TooLarge {
                 bytes,
                 bytes_max: bytes,
@@ -155,11 +160,12 @@ impl Proposer for Sender {
         match timeout_at(deadline, exchange).await {
             Ok(Ok(answer)) => answer,
             Err(_) if self.0.waiting.lock().remove(&own).is_some() => Err(NOBODY),
-            // The command was sent.
+            // The command has left the queue, so it may have been applied.
             Ok(Err(_)) | Err(_) => Err(ProposeError::ForwardLost),
         }
     }
 }
 
-/// Shorter than the time that most callers have.
+/// The timeout of one HTTP request. It is shorter than most callers' timeouts, which leaves time
+/// for a retry.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(5);

@@ -58,7 +58,7 @@ impl Channel {
         })
     }
 
-    /// Records an epoch, and returns the latest one.
+    /// Records a server's recovery epoch, and returns the latest one seen so far.
     pub(super) fn latest(&self, epoch: u64) -> u64 {
         self.epoch.fetch_max(epoch, Ordering::Relaxed).max(epoch)
     }
@@ -90,7 +90,8 @@ impl Server {
             .map(|body| Answer { body, is_leader })
     }
 
-    /// Begins an endless response, and returns it with the server's recovery epoch.
+    /// Opens a streaming response, such as a watch, and returns its body with the server's recovery
+    /// epoch.
     pub(super) async fn stream(&self, path: &str) -> Result<(Body, u64), CallError> {
         let opened = async {
             let answer = self.open((Method::GET, path, Bytes::new())).await?;
@@ -103,7 +104,7 @@ impl Server {
         self.attempt(Instant::now() + ATTEMPT_WITHIN, opened).await
     }
 
-    /// The recovery epoch of an answer, unless a later one is known.
+    /// The recovery epoch of an answer. Fails if a later one is known.
     fn current_epoch(&self, headers: &HeaderMap) -> Result<u64, CallError> {
         let epoch = headers
             .get(EPOCH)
@@ -165,7 +166,8 @@ impl Server {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        // This client would rather ask a different server than wait at one that is cut off.
+        // Tell the server not to wait for a leader. It may be cut off, and this client would rather
+        // ask a different one.
         let no_wait = HeaderValue::from_static("wait=0");
         request.headers_mut().insert("prefer", no_wait);
         Ok(self.channel.http.send(request).await?)
@@ -181,8 +183,8 @@ impl Server {
         deadline: Instant,
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        // If the time is over, the connection is closed. After a failure of the network, the system
-        // would delay the next requests on it.
+        // A timeout drops the request, which closes its connection. That is intended: after a
+        // network failure, the operating system would delay further requests on it.
         let within = deadline.min(Instant::now() + ATTEMPT_WITHIN);
         timeout_at(within, answer)
             .await

@@ -86,7 +86,8 @@ impl Servers {
         }
     }
 
-    /// Reports that this server does not lead, or does not answer.
+    /// Forgets this server as the leader, because it does not lead or does not answer. A follower
+    /// that is in use is kept until its time is up.
     pub(super) async fn forget(&self, server: &Arc<Server>) {
         let mut best = self.best.lock().await;
         best.take_if(|known| known.until.is_none() && Arc::ptr_eq(&known.server, server));
@@ -133,8 +134,8 @@ impl Servers {
             found = found.filter(|(of, _)| *of >= epoch);
 
             let leads = report.role == RoleName::Leader.as_str();
-            // Of several leaders of one epoch the first is used. If it no longer leads, the search
-            // goes on.
+            // Of several servers that claim to lead in one epoch, use the first. If it no longer
+            // leads, a later search finds the right one.
             let has_leader = matches!(&found, Some((_, best)) if best.until.is_none());
             if !is_latest || has_leader || report.leader.is_none() {
                 continue;
@@ -162,8 +163,11 @@ impl Servers {
 }
 
 const SEARCH_PAUSE: Duration = Duration::from_millis(5);
-/// Longer, because no change waits for this search.
+/// The pause between the searches of `Servers::leader`. It is longer than `SEARCH_PAUSE`, because
+/// no write waits for them.
 const LEADER_PAUSE: Duration = Duration::from_millis(25);
 const SEARCH_WITHIN: Duration = Duration::from_millis(500);
+/// How long a search waits for the other servers after one has claimed to lead.
 const OTHERS_WITHIN: Duration = Duration::from_millis(50);
+/// How long writes go to a follower before the search for the leader is repeated.
 const FOLLOWER_FOR: Duration = Duration::from_millis(200);

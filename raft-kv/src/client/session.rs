@@ -13,8 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::sender::Sender;
 
-/// The first command opens the session, as does the first one after a long pause, in which the
-/// session has expired.
+/// A session that the first command opens. After it has expired, the next command opens a new one.
 #[derive(Debug)]
 pub(super) struct LazySession {
     sender: Sender,
@@ -45,7 +44,7 @@ impl LazySession {
             let left = deadline.saturating_duration_since(Instant::now());
 
             match session.execute(command.clone(), left).await {
-                // A new session may repeat the command, because this one has not had it applied.
+                // The expired session never applied the command, so a new session may retry it.
                 Err(SessionError::Expired {
                     outcome: Outcome::NeverApplied,
                 }) => expired = Some(session),
@@ -64,7 +63,7 @@ impl LazySession {
         }
     }
 
-    /// The open session, or a new one if that has `expired`.
+    /// The open session. Opens a new one if there is none, or if the open one is `expired`.
     async fn session(
         &self,
         expired: Option<Arc<SessionClient<Sender>>>,

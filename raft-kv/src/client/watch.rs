@@ -21,7 +21,7 @@ use crate::api::{Made, WatchLine};
 /// Yields each change once and in order, also if servers fail.
 pub(crate) struct Watch {
     servers: Arc<Servers>,
-    /// Percent-encoded.
+    /// The prefix of the watched keys, percent-encoded.
     prefix: String,
     /// The entry through which all changes were received.
     after: u64,
@@ -33,14 +33,16 @@ pub(crate) struct Watch {
     open: Option<Lines>,
 }
 
+/// Splits a streaming response into lines.
 struct Lines {
     parts: BodyDataStream,
     buffer: BytesMut,
-    /// The length of the buffer's beginning that has no line feed.
+    /// The number of bytes at the start of `buffer` that are known to have no line feed.
     searched: usize,
 }
 
-/// Much longer than the interval of progress lines.
+/// After this long without data, the watch moves to the next server. It is much longer than the
+/// interval of a server's progress lines, which serve as keepalives.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -60,8 +62,8 @@ impl Watch {
     pub(crate) async fn next(&mut self, within: Duration) -> Result<Made, ClientError> {
         let servers = Arc::clone(&self.servers);
         let servers = servers.all();
-        // Since the last line: when the first server failed, how many did, and the reasons of those
-        // that rejected.
+        // The failures since the last line was received: the time of the first, their number, and
+        // the reasons of the servers that rejected the watch.
         let (mut since, mut failed, mut rejected) = (None, 0, Vec::new());
         loop {
             let server = servers.get(self.failures % servers.len().max(1));
@@ -76,7 +78,8 @@ impl Watch {
             };
             (self.open, self.failures, failed) = (None, self.failures + 1, failed + 1);
             let last = error.to_string();
-            // A different server may have a longer history.
+            // One rejection is not final, because a different server may still have the requested
+            // changes.
             rejected.extend(error.is_rejected().then(|| last.clone()));
             let is_late = since.get_or_insert_with(Instant::now).elapsed() >= within;
             if rejected.len() == servers.len() || is_late && failed >= servers.len() {
@@ -87,8 +90,8 @@ impl Watch {
         }
     }
 
-    /// The next line from this server. `None` if it is silent, as servers without progress lines
-    /// are.
+    /// The next line from this server. `None` after `SILENCE_MAX` without data, which is normal for
+    /// a server that sends no progress lines.
     async fn line(&mut self, server: &Server) -> Result<Option<Made>, CallError> {
         let lines = match &mut self.open {
             Some(lines) => lines,

@@ -29,6 +29,7 @@ pub(super) struct Stream {
     half: Notify,
     three_quarters: Notify,
     outage: Mutex<Option<Outage>>,
+    /// The length of the outage, once a new leader has acknowledged a write.
     recovered: OnceLock<Duration>,
     latency: Mutex<Histogram<u64>>,
 }
@@ -44,11 +45,11 @@ pub(super) struct Measured {
     pub(super) outage: Option<Duration>,
 }
 
-/// A leader that was killed.
+/// The outage that began when the leader was killed.
 #[derive(Debug)]
 struct Outage {
     began: Instant,
-    /// Its term.
+    /// The last term in which a write was acknowledged before the kill.
     term: u64,
 }
 
@@ -58,7 +59,7 @@ impl Stream {
         client: Arc<Client>,
         bar: ProgressBar,
     ) -> Result<Arc<Self>, Failure> {
-        // In microseconds, up to two minutes, with three digits.
+        // In microseconds, up to two minutes, with three significant digits.
         let latency = Histogram::new_with_bounds(1, 120_000_000, 3);
         Ok(Arc::new(Self {
             input,
@@ -147,14 +148,15 @@ impl Stream {
         self.bar.inc(1);
         if self.recovered.get().is_none() {
             let outage = self.outage.lock();
-            // Answers that the killed leader had sent may still arrive.
+            // Only a later term ends the outage, because answers from the killed leader may still
+            // arrive.
             if let Some(outage) = outage.as_ref().filter(|outage| outage.term < term) {
-                // Only one task runs at a time here, and the first one counts.
+                // Only the first such write sets the value. Later attempts fail, which is harmless.
                 let _ = self.recovered.set(outage.began.elapsed());
             }
         }
     }
 }
 
-/// An election takes well below a second, so half a minute shows a fault.
+/// The timeout of a write. An election takes well below a second, so half a minute shows a fault.
 const WRITE_WITHIN: Duration = Duration::from_secs(30);

@@ -58,8 +58,8 @@ pub enum Effect {
     },
     /// A condition was not met. Nothing changed.
     ConditionFailed {
-        /// The position of the change with the condition. The guards of a batch are counted after
-        /// all its changes.
+        /// The position of the change whose condition failed. Conditions on keys that the command
+        /// does not change (guards) are counted after all its changes.
         change: u32,
         /// The entry that was the last to change its key. `None` if the key does not exist.
         changed_by: Option<u64>,

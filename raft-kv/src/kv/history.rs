@@ -26,10 +26,11 @@ pub(super) struct History {
 /// What a watcher gets from one read of the history.
 #[derive(Debug)]
 pub(crate) struct News {
-    /// The next commands that may concern the watcher, with their indices and without their guards.
-    /// Empty if there are none.
+    /// The next commands that may concern the watcher, with their log indexes. Their guards (see
+    /// `transaction`) are removed. Empty if there are none.
     pub(crate) commands: Vec<(u64, Bytes)>,
-    /// Whether so many commands have passed that the watcher must send a progress line.
+    /// Whether so many commands were applied that the watcher must tell its client its position,
+    /// even if none concerned it.
     pub(crate) is_progress_due: bool,
 }
 
@@ -63,7 +64,7 @@ impl History {
         }
     }
 
-    /// Begins again after the entry `index`, whose state came from a snapshot.
+    /// Empties the history, because a snapshot has replaced the state through the entry `index`.
     pub(super) fn restart(&mut self, index: u64) {
         self.watchers.note_gap(&(self.last() + 1..=index));
         *self = Self {

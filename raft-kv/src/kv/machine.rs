@@ -52,18 +52,20 @@ impl StateMachine for KvMachine {
         Ok(SnapshotView::new(move |out| Ok(frozen.write(out)?)))
     }
 
-    /// Includes the version of each key, on which conditions depend.
+    /// The digest includes the version of each key, because conditions depend on it.
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         let frozen: KvState = self.state.read().clone();
         Ok(Some(DigestView::new(move |hasher| frozen.add_to(hasher))))
     }
 
-    /// The leader rejects commands of a later program. Give each new command a new version.
+    /// Lets the leader reject commands that a member's program may not know. Give each new command
+    /// a new version.
     fn command_versions(&self) -> CommandVersions {
         CommandVersions::new(VERSION, |command| version_of(command))
     }
 
-    /// Loads the whole backup. Like a restore, that needs the memory for both states.
+    /// Checks a backup by loading all of it. As in a restore, the old and the new state are then
+    /// both in memory.
     fn restore_check(&self) -> Option<RestoreCheck> {
         Some(RestoreCheck::new(|meta, from| {
             KvState::read(meta.id(), from)?;

@@ -90,7 +90,7 @@ impl Watch {
         self.state.0.history.lock().look(&self.id, position)
     }
 
-    /// Returns when there may be news since the last look that has found none.
+    /// Waits until there may be new commands. Call it after `look` has returned none.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
     }
@@ -102,7 +102,8 @@ impl Drop for Watch {
     }
 }
 
-/// Unlocks the history first, because each watcher locks it when it wakes.
+/// Wakes the watchers that have something new to read. Unlocks the history first, because each
+/// watcher locks it when it wakes.
 fn wake_watchers(mut history: MutexGuard<'_, History>) {
     let woken = history.watchers.take_woken();
     drop(history);

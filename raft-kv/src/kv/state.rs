@@ -36,7 +36,7 @@ pub struct Stored {
 }
 
 impl KvState {
-    /// Carries out a command. Bytes that are not a command change only the position.
+    /// Applies a command. Bytes that are not a valid command only advance the last applied entry.
     pub fn apply(&mut self, id: LogId, command: &[u8]) -> Effect {
         self.applied = id;
         let Ok(transaction) = Transaction::decode(command) else {
@@ -91,7 +91,7 @@ impl KvState {
         prefix: &'a str,
         after: &str,
     ) -> impl Iterator<Item = (&'a str, &'a Stored)> {
-        // The iterator keeps its bound, so that cannot borrow `after`.
+        // The iterator keeps its bound, so the bound must own its key instead of borrowing `after`.
         let first: Bound<Arc<str>> = if after < prefix {
             Bound::Included(prefix.into())
         } else {
@@ -202,9 +202,10 @@ const CHUNK_KEYS: usize = 16;
 
 pub(super) const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
 
-/// The version of keys from the first format. Its snapshots do not say which entry changed a key.
-/// So its commands set the same number, or replicas with different snapshots would judge conditions
-/// differently. Entry 1 is never a command.
+/// The version of every key that a command or a snapshot in the first format has set. Those
+/// snapshots do not say which entry changed a key. So those commands must use the same fixed
+/// version, or replicas with different snapshots would evaluate conditions differently. Entry 1 is
+/// never a command, so no real version collides with it.
 const CHANGED_IN_FIRST_FORMAT: u64 = 1;
 
 fn read_number(from: &mut dyn Read) -> io::Result<u64> {

@@ -30,14 +30,16 @@ pub(crate) enum Test {
 
 /// The version of a command with guards. That of a plain [`Command`] is 0.
 const GUARDS_VERSION: u16 = 1;
-/// The latest command version. No command has it, so it never prevents a rollback. It tells a
-/// server of 0.1.8 that this one recognises a write whose `Idempotency-Key` has no reservation.
+/// The latest command version. No command has it, so it never prevents a rollback. It only tells a
+/// server of 0.1.8 that this server recognizes a write whose `Idempotency-Key` has no reservation
+/// (see `server::keyed`).
 pub(super) const VERSION: u16 = 2;
 /// The first byte of a command with guards. Those of [`Command`] are lower.
 const FORMAT: u8 = 4;
 
 impl Test {
-    /// Whether a key with this version passes. `None` if it does not exist.
+    /// Whether a key with the version `changed_by` passes the test. `changed_by` is `None` if the
+    /// key does not exist.
     pub(crate) fn is_met(&self, changed_by: Option<u64>) -> bool {
         let any = |all: &[Condition]| all.iter().any(|one| one.is_met(changed_by));
         match self {
@@ -76,8 +78,8 @@ impl Transaction {
         }
     }
 
-    /// The keys of the changes, and then those of the guards. A failed condition names its position
-    /// here.
+    /// The keys of the changes, and then those of the guards. `Effect::ConditionFailed` refers to a
+    /// position in this sequence.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         let changed = self.command.0.iter().map(|change| change.key.as_str());
         changed.chain(self.guards.iter().map(|guard| guard.key.as_str()))

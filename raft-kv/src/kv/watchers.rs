@@ -1,4 +1,7 @@
 //! Finds the watchers that a command concerns, so that a write costs nothing for the others.
+//!
+//! A watcher whose keys do not change must still tell its client how far it has read,
+//! in a *progress line*. Otherwise the client's position would fall out of the bounded history.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
@@ -13,7 +16,7 @@ use super::command::Command;
 pub(super) struct Watchers {
     prefixes: BTreeMap<Vec<u8>, Prefix>,
     last_id: u64,
-    /// The commands since progress was last due.
+    /// The commands since progress lines were last due.
     passed: Passed,
     /// The watchers to wake once the history is unlocked.
     to_wake: Vec<Arc<Notify>>,
@@ -35,28 +38,30 @@ pub(super) struct Inbox {
     wake: Arc<Notify>,
 }
 
-/// Counts commands until a watcher of other keys must report its progress.
+/// Counts commands and their bytes, to decide when a progress line is due.
 #[derive(Debug, Default)]
 pub(crate) struct Passed {
     commands: usize,
     bytes: usize,
 }
 
+/// The watchers of one prefix.
 #[derive(Debug, Default)]
 struct Prefix {
     inboxes: BTreeMap<u64, Inbox>,
-    /// The last entry that has changed a key with this prefix. The watchers need not hear of its
-    /// other keys.
+    /// The last entry that has changed a key with this prefix. It keeps an entry with several such
+    /// keys from being noted more than once.
     last_match: Option<u64>,
 }
 
-/// Progress is due after this many commands, or this many bytes of them. Both are a small part of
-/// the history, so that the client can continue at a different node however busy the cluster is.
+/// A progress line is due after this many commands, or this many bytes of them. Both are a small
+/// part of the history, so that the client can continue at a different node however busy the
+/// cluster is.
 pub(crate) const PASSED_COMMANDS_MAX: usize = 1000;
 pub(crate) const PASSED_BYTES_MAX: usize = 1 << 20;
 
 impl Watchers {
-    /// Adds a watcher, and returns it with the signal of its news.
+    /// Adds a watcher, and returns its ID and the signal that wakes it.
     pub(super) fn add(
         &mut self,
         prefix: &str,
@@ -93,7 +98,8 @@ impl Watchers {
         inbox.expect("a watcher is removed only when it is dropped")
     }
 
-    /// Tells the watchers of its keys about a new command.
+    /// Tells the watchers of the keys that a new command changes. Wakes all watchers if progress
+    /// lines are due.
     pub(super) fn note_command(&mut self, index: u64, command: &[u8]) {
         if self.prefixes.is_empty() {
             return;
@@ -121,13 +127,15 @@ impl Watchers {
         }
     }
 
-    /// The signals of the watchers that have got news since the last call.
+    /// The signals of the watchers that must be woken, collected since the last call.
     pub(super) fn take_woken(&mut self) -> Vec<Arc<Notify>> {
         std::mem::take(&mut self.to_wake)
     }
 
-    /// Visits the key's prefixes from the longest on. The greatest prefix that is not after the key
-    /// is one of its own, or shows how much of the key a shorter one can have.
+    /// Notes the entry `index` for each watched prefix of `key`, from the longest to the shortest.
+    ///
+    /// Each step finds the greatest watched prefix within the bound `end`. Either that is a prefix
+    /// of the key, or the part that it shares with the key bounds every remaining match.
     fn note_key(&mut self, index: u64, key: &[u8]) {
         let mut end = Bound::Included(key);
         while let Some((name, prefix)) = self
@@ -167,7 +175,7 @@ impl Prefix {
 }
 
 impl Passed {
-    /// Counts a command. If progress is due, the count begins again.
+    /// Counts a command, and returns whether a progress line is due. If so, the count restarts.
     pub(crate) fn makes_progress_due(&mut self, command: &[u8]) -> bool {
         self.commands += 1;
         self.bytes += command.len();

@@ -22,7 +22,7 @@ use crate::client::Client;
 #[derive(Debug)]
 pub struct LocalCluster {
     program: PathBuf,
-    /// The nodes that run another program.
+    /// The nodes that run a different binary than `program`.
     programs: BTreeMap<u64, PathBuf>,
     directory: PathBuf,
     configs: BTreeMap<u64, ServerConfig>,
@@ -45,7 +45,8 @@ impl LocalCluster {
         Self::write_configs(program, directory, name, count, &adjust)
     }
 
-    /// Not generic, so that it is compiled once, and not for each caller.
+    /// The body of `create`. It is not generic, so that it is compiled once, and not for each
+    /// caller.
     fn write_configs(
         program: &Path,
         directory: &Path,
@@ -249,7 +250,7 @@ impl LocalCluster {
         outcome
     }
 
-    /// Lets every node continue when this process ends.
+    /// Detaches every node, so that it keeps running after this process ends.
     pub fn let_go(mut self) {
         while let Some((_, process)) = self.running.pop_first() {
             process.let_go();

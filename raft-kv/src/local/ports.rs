@@ -1,8 +1,8 @@
 //! Finds free ports for local clusters.
 //!
-//! Port 0 does not do: the nodes must know each other's ports beforehand, and a node that restarts
-//! needs the same port again. Tests also run in parallel. So each process reserves blocks of ports
-//! below the ephemeral range.
+//! Binding to port 0 is not enough: the nodes must know each other's ports beforehand, and a node
+//! that restarts needs the same port again. Tests also run in parallel. So each process reserves
+//! blocks of ports below the ephemeral range.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -16,7 +16,8 @@ const FIRST: u16 = 12_000;
 const PORTS: u16 = 20_000;
 const BLOCK_PORTS: u16 = 100;
 
-/// A quarter of all blocks, so that a long-lived process leaves some to the others.
+/// The most blocks that one process keeps reserved: a quarter of all, so that a long-lived process
+/// leaves some to the others.
 const RESERVATIONS_MAX: usize = 50;
 
 /// Returns `count` free ports of the loopback address.
@@ -40,6 +41,7 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
 struct Allocator {
     /// The next port to try, counted from [`FIRST`].
     offset: u16,
+    /// Whether this process has reserved the block that contains `offset`.
     has_reserved_block: bool,
     /// A socket on the first port of a block reserves the block. The system releases it however the
     /// process ends.
@@ -47,8 +49,8 @@ struct Allocator {
 }
 
 impl Allocator {
-    /// Processes begin at different blocks, because the children of one that has ended may still
-    /// use its ports.
+    /// Starts at a block that depends on the process ID, because the children of a process that has
+    /// ended may still use its ports.
     fn new(process_id: u32) -> Self {
         let block = process_id % u32::from(PORTS / BLOCK_PORTS);
         Self {
@@ -98,7 +100,8 @@ impl Allocator {
     }
 }
 
-/// A node may outlive the process that has reserved its port, and one on QUIC listens only on UDP.
+/// Whether the port is free for both TCP and UDP. A node may outlive the process that reserved its
+/// port, and a node that uses QUIC listens only on UDP.
 fn is_free(port: u16) -> bool {
     let address = (Ipv4Addr::LOCALHOST, port);
     TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()

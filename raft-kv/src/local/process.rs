@@ -64,7 +64,7 @@ impl NodeProcess {
     /// Kills the process (SIGKILL).
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Fails if the process has ended by itself. Waiting then removes its entry.
+            // `kill` fails if the process has already ended. `wait` reaps it in either case.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -101,7 +101,7 @@ impl NodeProcess {
         }
     }
 
-    /// Lets the process continue when this process ends.
+    /// Detaches the process, so that it keeps running after this process ends.
     pub fn let_go(mut self) {
         if let Some(mut child) = self.child.take()
             && let Some(mut input) = child.stdin.take()
@@ -111,7 +111,7 @@ impl NodeProcess {
         }
     }
 
-    /// A failure that shows the end of the process's output.
+    /// An error that says `what` the server did, followed by the last lines of its output.
     pub fn failed(&self, what: &str) -> Failure {
         let printed = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = printed.lines().collect();

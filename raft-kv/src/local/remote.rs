@@ -1,5 +1,8 @@
-//! Simulates a server behind a slow or distant link, for tests. A TCP proxy stands before each
-//! server, and delays and rate-limits the connections to and from the remote one.
+//! Simulates a server behind a slow or distant link, for tests.
+//!
+//! Each server gets a TCP proxy, which the other servers dial in its place. The proxies delay and
+//! rate-limit the connections to and from one server, the *remote* one, and pass all others
+//! through.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,11 +23,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// Connects all servers of a cluster to each other. The data to and from one of them, the remote
-/// one, passes a link with these limits; the others are not affected. Only for the transport
-/// `"tcp"`, because the first frame of a connection must tell the dialer.
+/// The proxies of a cluster in which one server is behind a slow link. Traffic between the other
+/// servers is not affected. Works only with the transport `"tcp"`, because a proxy reads the
+/// dialer's node ID from the first frame of each connection.
 #[derive(Debug)]
 pub struct RemoteServer {
+    /// The address of each server's proxy.
     addresses: BTreeMap<u64, Address>,
     shared: Arc<SlowLink>,
     _tasks: JoinSet<()>,
@@ -32,33 +36,40 @@ pub struct RemoteServer {
 
 #[derive(Debug)]
 struct SlowLink {
+    /// The ID of the server behind the link.
     remote: u64,
+    /// The latency in each direction.
     delay: Duration,
-    /// The link to the remote server, and the link from it.
+    /// The direction towards the remote server.
     there: Direction,
+    /// The direction away from the remote server.
     back: Direction,
-    /// The addresses of the servers.
+    /// The address at which each server really listens.
     servers: Mutex<BTreeMap<u64, Address>>,
 }
 
-/// One direction of the link. All connections share it.
+/// The rate limiter for one direction of the link. All connections share it.
 #[derive(Debug)]
 struct Direction {
     bytes_per_second: u64,
-    /// The time at which the next bytes may enter.
+    /// The time at which all bytes admitted so far have been transmitted.
     next: Mutex<Instant>,
+    /// The total number of bytes admitted.
     bytes: AtomicU64,
 }
 
-/// The largest number of bytes that enter the link at once.
+/// The size of a *part*: the most bytes that a proxy reads and forwards at once.
 const PART_BYTES: usize = 16 << 10;
-/// The longest unused time that an idle link saves up.
+/// How much unused transmission time the link may make up for, after a late timer or an idle
+/// period.
 const LATE_MAX: Duration = Duration::from_millis(50);
-/// The largest number of parts of one connection on the link. It is more than the delay holds.
+/// The maximum number of parts in flight in one direction of a connection. It is meant to exceed
+/// what the link transmits during its delay, so that it does not limit the throughput.
 const PARTS_MAX: usize = 256;
 
 impl RemoteServer {
-    /// Puts server `remote` of a cluster of `count` behind a link. Called within a tokio runtime.
+    /// Starts the proxies for a cluster of `count` servers, and puts the server `remote` behind a
+    /// link with this bandwidth and this delay in each direction. Call it within a Tokio runtime.
     ///
     /// # Errors
     /// [`Failure`] if there are no free ports.
@@ -99,7 +110,8 @@ impl RemoteServer {
         })
     }
 
-    /// Makes a server reachable through the link. Call this for each server.
+    /// Records where a server listens, and changes its `config` to dial its peers through their
+    /// proxies. Call this for each server.
     pub fn lead_to(&self, config: &mut ServerConfig) {
         let listen = config.raft.listen.clone();
         self.shared.servers.lock().insert(config.id, listen);
@@ -117,13 +129,14 @@ impl RemoteServer {
 }
 
 impl Direction {
-    /// Waits until the link has room for `bytes`.
+    /// Waits until `bytes` have been transmitted at the link's rate, after all bytes admitted
+    /// earlier.
     async fn enter(&self, bytes: usize) {
         let bytes = bytes as u64;
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let turn = {
             let mut next = self.next.lock();
-            // A delay of the timer is made up for.
+            // Start up to `LATE_MAX` in the past, so that a late timer does not lower the rate.
             let earliest = Instant::now().checked_sub(LATE_MAX);
             let begins = earliest.map_or(*next, |earliest| earliest.max(*next));
             *next = begins + Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
@@ -133,18 +146,21 @@ impl Direction {
     }
 }
 
+/// Runs the proxy of the server `id`.
 async fn accept(listener: TcpListener, id: u64, shared: Arc<SlowLink>) {
     let mut connections = JoinSet::new();
     while let Ok((caller, _)) = listener.accept().await {
         let shared = Arc::clone(&shared);
         connections.spawn(async move {
-            // In any case both servers see the end of their connection.
+            // Ignore errors: either way, both servers see their connection close.
             let _ = connect(caller, id, &shared).await;
         });
         while connections.try_join_next().is_some() {}
     }
 }
 
+/// Forwards one connection to the server `id`, over the slow link if either end is the remote
+/// server.
 async fn connect(mut caller: TcpStream, id: u64, shared: &SlowLink) -> io::Result<()> {
     let address = shared.servers.lock().get(&id).cloned();
     let address = address.ok_or(io::ErrorKind::NotFound)?;
@@ -166,7 +182,8 @@ async fn connect(mut caller: TcpStream, id: u64, shared: &SlowLink) -> io::Resul
     }
 }
 
-/// The first frame of a connection, and the node that has sent it.
+/// Reads at least the first frame of a connection. Returns all bytes read, and the dialer's node
+/// ID.
 async fn first_frame(caller: &mut TcpStream) -> io::Result<(Bytes, u64)> {
     let mut read = BytesMut::new();
     loop {
@@ -181,7 +198,8 @@ async fn first_frame(caller: &mut TcpStream) -> io::Result<(Bytes, u64)> {
     }
 }
 
-/// Copies bytes in one direction until they end.
+/// Forwards `first`, and then everything read from `from`, at the rate of `link` and after `delay`.
+/// Returns when `from` closes, and drops any parts still in flight.
 async fn carry(
     first: Bytes,
     mut from: OwnedReadHalf,
@@ -194,7 +212,7 @@ async fn carry(
         let mut part = first;
         loop {
             link.enter(part.len()).await;
-            // Fails when the other half has ended.
+            // Sending fails only if the receiving half, `leave`, has ended.
             let _ = on_its_way.send((Instant::now() + delay, part)).await;
             let mut next = BytesMut::with_capacity(PART_BYTES);
             if from.read_buf(&mut next).await? == 0 {

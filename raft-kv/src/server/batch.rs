@@ -1,8 +1,8 @@
 //! Parses the body of `POST /kv`, a list of changes, with memory in proportion to its size. It
 //! stops keeping entries at the first invalid one.
 //!
-//! serde_json quotes a string of the wrong type whole, with escapes that take up to six times its
-//! size. So no long string may reach a place where a different type is expected.
+//! In its error, `serde_json` quotes a string of the wrong type in full, with escapes that take up
+//! to six times its size. So no long string may reach a place where a different type is expected.
 
 use std::fmt;
 
@@ -37,7 +37,8 @@ struct Entries {
 #[serde(deny_unknown_fields)]
 struct Entry {
     key: String,
-    /// `None` for a guard, and `Some(None)` for a delete.
+    /// `None` if the field is missing, so that the entry only checks its condition (a guard).
+    /// `Some(None)` for a delete.
     #[serde(default, deserialize_with = "present")]
     value: Option<Option<String>>,
     #[serde(default, rename = "if", deserialize_with = "condition")]
@@ -46,7 +47,7 @@ struct Entry {
 
 /// An encoded change or guard has at least so many bytes besides its key.
 const HEAD_BYTES_MIN: usize = 13;
-/// Room for any condition, however it is indented.
+/// The longest JSON text of a condition. It leaves room for any indentation.
 const CONDITION_BYTES_MAX: usize = 4096;
 
 pub(super) async fn parse(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem> {
@@ -54,7 +55,8 @@ pub(super) async fn parse(headers: &HeaderMap, body: Bytes) -> Result<Transactio
     let json = decode_text(&body).map_err(|error| bad_request(&format!("the batch's {error}")))?;
     let mut request = Request::new(body.slice_ref(json.as_bytes()).into());
     request.headers_mut().clone_from(headers);
-    // The body has passed the server's limit. A new request would get axum's, which is lower.
+    // The body has already passed the server's size limit. Without this, the new request would get
+    // axum's default limit, which is lower.
     DefaultBodyLimit::disable().apply(&mut request);
 
     let Json(Batch(transaction)) = Json::from_request(request, &())
@@ -143,7 +145,8 @@ impl<'de> Visitor<'de> for Entries {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Batch, A::Error> {
         while let Some(entry) = list.next_element::<&RawValue>()? {
             if let Err(problem) = self.add(entry.get()) {
-                // The parser would take an unread rest for a syntax error.
+                // Skip the remaining entries, because the parser would report unread input as a
+                // syntax error.
                 IgnoredAny.visit_seq(list)?;
                 return Ok(Batch(Err(problem)));
             }

@@ -18,7 +18,8 @@ use super::{batch, keyed};
 use crate::api::Changed;
 use crate::kv::{Change, Done, Effect, Transaction};
 
-/// Takes the whole request, because the extractor of the headers would copy them all.
+/// Handles `PUT /kv/KEY`. It takes the whole request, because the `HeaderMap` extractor would copy
+/// all headers.
 pub(super) async fn put(
     State(service): State<Arc<Service>>,
     Path(key): Path<String>,
@@ -31,7 +32,7 @@ pub(super) async fn put(
         Ok(value) => value,
         Err(rejection) => return Ok(rejection.into_response()),
     };
-    // RFC 9110 §14.5: the part would be stored as the whole value.
+    // Reject a partial `PUT` (RFC 9110 §14.5), because the part would be stored as the whole value.
     if is_part {
         return Err(bad_request(
             "Content-Range is not supported: send the whole value",
@@ -101,8 +102,8 @@ impl Service {
         }
     }
 
-    /// Encodes a command that is within all limits. So a request beyond them never waits for a
-    /// leader.
+    /// Encodes a command, and checks all size limits. A request that exceeds one thus fails without
+    /// waiting for a leader.
     fn encode(&self, transaction: &Transaction) -> Result<Bytes, Problem> {
         transaction.keys().try_for_each(batch::check_key)?;
         let command = transaction.encode().map_err(|_| batch::too_many_keys())?;

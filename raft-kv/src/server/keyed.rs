@@ -1,15 +1,15 @@
 //! Applies a write with an `Idempotency-Key` once.
 //!
-//! The write is one named request, whose name is a hash of the header and the written keys. So the
-//! group returns the first response to a retry, and rejects a different write under that name. Two
-//! older forms must still be recognized:
+//! The write is one *named request* (see `raft_core::sessions`), whose name is a hash of the header
+//! and the written keys. So the group returns the first response to a retry, and rejects a
+//! different write under that name. Two older forms must still be recognized:
 //!
 //! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a
 //! command that changes nothing. It then applies the write under a second name. So a retry that
 //! finds a different command under the first name tries that form.
 //!
-//! A stored write of the first format has only the second name. While the group remembers one,
-//! every write takes that form.
+//! A write that the group remembers in the first stored format has only the second name. While the
+//! group remembers such a write, every new write uses a reservation too.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,9 +28,9 @@ use crate::kv::{Change, Command, Condition, Transaction};
 
 /// How long a write is remembered.
 const REMEMBERED: Duration = Duration::from_secs(700);
-/// More than any [`Done`](crate::kv::Done) takes.
+/// An upper bound on the size of an encoded [`Done`](crate::kv::Done).
 const RESPONSE_BYTES_MAX: u32 = 64;
-/// Room for 2,800 writes a second.
+/// The size limit of the table of remembered writes. It has room for 2,800 writes a second.
 const TABLE_BYTES_MAX: u64 = 512 << 20;
 
 /// One attempt of a client.
@@ -84,12 +84,14 @@ pub(super) async fn execute(
     ))
 }
 
+/// Whether the group may still remember a write of the first stored format. Once it does not, that
+/// result is cached.
 async fn needs_reservations(service: &Service) -> Result<bool, Problem> {
     if service.has_left_reservations.load(Ordering::Relaxed) {
         return Ok(false);
     }
 
-    // Afterwards this replica has every stored write.
+    // After this read barrier, this replica has every write that the group remembers.
     service.replica.read_point(ReadMode::Linearizable).await?;
     let is_needed = may_have_uncompared_names(service.node());
     service
@@ -99,7 +101,8 @@ async fn needs_reservations(service: &Service) -> Result<bool, Problem> {
 }
 
 impl Write<'_> {
-    /// `None` if the name has a different command.
+    /// Applies the write under its first name. `None` if that name was used for a different
+    /// command.
     async fn directly(&self) -> Result<Option<Bytes>, Problem> {
         match self.requests.execute(self.name, self.command.clone()).await {
             Err(SessionError::NameReused) => Ok(None),
@@ -107,7 +110,8 @@ impl Write<'_> {
         }
     }
 
-    /// `None` if the name has a different command.
+    /// Reserves the first name, and applies the write under the second, a hash of the header and
+    /// the command. `None` if the first name was used for a different command.
     async fn after_reservation(&self) -> Result<Option<Bytes>, Problem> {
         let mut hash = Xxh3::new();
         hash.update(self.header.as_bytes());
@@ -126,7 +130,8 @@ impl Write<'_> {
     }
 }
 
-/// The same header may be used for different keys.
+/// The first name of a write. It includes the keys, so that a client may use the same header for
+/// different keys.
 fn name_of(header: &HeaderValue, transaction: &Transaction) -> u128 {
     let mut hash = Xxh3::with_seed(1);
     let keys = transaction.keys().map(str::as_bytes);
@@ -149,7 +154,7 @@ fn reservation_of(name: u128) -> Result<Bytes, Problem> {
         .map_err(|error| failed(&error))
 }
 
-/// The answer if a header was not reserved. The changes were not proposed then.
+/// The error for a failed reservation. The write itself was not proposed then.
 fn not_reserved(error: SessionError) -> Problem {
     match error {
         SessionError::Unanswered { cause, .. } if cause.outcome() == Outcome::NeverApplied => {

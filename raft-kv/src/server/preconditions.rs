@@ -18,7 +18,7 @@ pub(super) struct Preconditions {
     if_none_match: Option<Test>,
 }
 
-/// Stands for a tag that no key has.
+/// The condition for an entity tag that cannot match any key.
 const NEVER: Condition = Condition::ChangedBy(u64::MAX);
 
 impl Preconditions {
@@ -30,7 +30,8 @@ impl Preconditions {
             .collect()
     }
 
-    /// Whether the client of a read has this version already.
+    /// Whether the client of a read already has this version, according to `If-None-Match`. Fails
+    /// if `If-Match` does not hold.
     pub(super) fn is_cached(&self, key: &str, version: u64) -> Result<bool, Problem> {
         let fails = |test: &Option<Test>| {
             test.as_ref()
@@ -56,7 +57,8 @@ impl<S: Sync> FromRequestParts<S> for Preconditions {
 
 /// The entity tag of a key that this entry was the last to change.
 pub(super) fn etag(changed_by: u64) -> String {
-    // A header takes a string without spare capacity as it is.
+    // Allocate the exact size, so that the string becomes a header value without another
+    // allocation.
     let digits = changed_by.max(1).ilog10() as usize + 1;
     let mut tag = String::with_capacity(digits + 2);
     write!(tag, "\"{changed_by}\"").expect("a string takes any text");

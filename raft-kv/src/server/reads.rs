@@ -43,8 +43,8 @@ pub(super) async fn get(
     Ok((REVALIDATE, missing).into_response())
 }
 
-/// A response with room for the headers that the handler, the guard and the server add. Otherwise
-/// the last one would move them all.
+/// A response with this value. Its header map has room for all headers that the handler and the
+/// middleware add, so that it is not reallocated.
 fn value_response(value: Bytes) -> Response {
     const HEADERS: usize = 7;
     let mut response = Response::new(Body::from(value));
@@ -91,7 +91,7 @@ pub(super) async fn digest(
     digest.await.map(Json).map_err(|error| failed(&error))
 }
 
-/// The keys of a state that includes at least the entry `applied`.
+/// One page of a listing. `state` includes at least the entry `applied`.
 fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
     let limit = options.limit.unwrap_or(PAGE_KEYS_MAX).min(PAGE_KEYS_MAX);
     let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -109,8 +109,9 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
     Page {
         next: listed.peek().map(|_| last.clone()),
         entries,
-        // The state knows only its last command. A different node's history may begin at a later
-        // entry of Raft's own.
+        // The state knows only the index of its last command. Raft's own entries may follow it, and
+        // a different node's history of changes may begin at one of those. So report the later
+        // index, from which a watch can start.
         index: state.applied().index.get().max(applied),
     }
 }
@@ -120,7 +121,7 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
 async fn check_exists(service: &Service, entry: u64) -> Result<(), Problem> {
     let mut last = service.barrier(ReadMode::Local).await?;
     if entry > last {
-        // This node may only be late.
+        // This node may merely be behind, so check again with the leader.
         last = service.barrier(ReadMode::Linearizable).await?;
     }
     if entry <= last {
@@ -153,7 +154,8 @@ impl Service {
     }
 }
 
-/// A cache that answered by itself would break the read's consistency.
+/// Makes caches revalidate each response. A cache that answered by itself would break the read's
+/// consistency.
 const REVALIDATE: [(HeaderName, HeaderValue); 1] =
     [(CACHE_CONTROL, HeaderValue::from_static("no-cache"))];
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");

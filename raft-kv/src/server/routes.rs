@@ -64,9 +64,9 @@ async fn propose(State(service): State<Arc<Service>>, body: Bytes) -> Result<Vec
     codec::encode("answers", &answers).map_err(|error| failed(&error))
 }
 
-/// Proposes each command until a leader takes it. One with an unknown outcome is not repeated here:
-/// its client must learn of that attempt, or it could take a later "session expired" for "never
-/// applied".
+/// Proposes each command until a leader accepts it, or the timeout passes. A command with an
+/// unknown outcome is not retried here: its client must learn of that attempt, or it could mistake
+/// a later "session expired" for "never applied".
 async fn propose_through_election(
     replica: &Replica,
     commands: &[Bytes],

@@ -15,7 +15,8 @@ use crate::kv::SharedState;
 pub struct Service {
     pub(super) replica: Replica,
     pub(super) state: SharedState,
-    /// Whether a [keyed](super::keyed) write is known to need no reservation.
+    /// Whether writes with an `Idempotency-Key` are known to no longer need the older form with a
+    /// reservation. See [keyed](super::keyed).
     pub(super) has_left_reservations: AtomicBool,
 }
 
@@ -38,7 +39,7 @@ impl Service {
     }
 }
 
-/// A fault of this program.
+/// The error for a bug in this program, with the status 500.
 pub(super) fn failed(error: &dyn std::fmt::Display) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", error)
 }

@@ -32,20 +32,20 @@ pub(super) struct Watcher {
     stream: OpenStream,
     shared: Arc<SharedLines>,
     buffers: Buffers,
-    /// The entry through which the client has all changes.
+    /// The index of the log entry through which the client has all changes.
     after: u64,
     prefix: String,
 }
 
-/// The lines of large commands that are being sent, by entry and prefix. All watchers share one
-/// copy.
+/// The rendered lines of large commands that are being sent, by log index and prefix, so that the
+/// watchers of one prefix share one copy.
 #[derive(Default)]
 pub(super) struct SharedLines(Mutex<BTreeMap<(u64, String), Weak<Bytes>>>);
 
 struct SharedLine(Arc<Bytes>);
 
-/// The entries that the node has applied each time a leader confirms it, or the reason why none
-/// does.
+/// Yields the node's applied index each time a leader confirms that the node is up to date, or the
+/// reason why no leader does.
 type Confirmations = BoxStream<'static, Result<u64, Problem>>;
 
 /// The interval of progress lines.
@@ -74,11 +74,12 @@ impl Watcher {
     /// Sends lines for as long as a leader confirms that this node is up to date. A leader soon
     /// stops confirming a removed node.
     pub(super) fn respond(self, replica: &Replica) -> Response {
-        // The stream outlives the handler, and keeps the wait that its client prefers.
+        // The stream outlives the handler, so store the timeout that the client has asked for in
+        // the replica's handle.
         let replica = replica.with_timeout(Retry::within(replica.timeout()).left());
         let confirmations = unfold(replica, async |replica| {
             sleep(PROGRESS_EVERY).await;
-            // All watchers share one round of messages.
+            // A bounded-staleness read lets all watchers share one round of messages to the leader.
             let lag = PROGRESS_EVERY;
             let confirmed = replica.read_point(ReadMode::Bounded { lag }).await;
             let confirmed = confirmed.map(|point| point.index.get());
@@ -100,6 +101,7 @@ impl Watcher {
         })
     }
 
+    /// Waits for the next lines to send: changes, or a progress line.
     async fn next(&mut self, confirmations: &mut Confirmations) -> Result<Bytes, Problem> {
         let (mut confirmed, mut passed) = (None, Passed::default());
         loop {
@@ -125,8 +127,8 @@ impl Watcher {
                 continue;
             }
 
-            // The history was read after the confirmation, so it had every change through that
-            // entry.
+            // The history was read after the leader's confirmation, so the client has every change
+            // through the confirmed index.
             if let Some(applied) = confirmed {
                 self.after = self.after.max(applied);
                 return Ok(self.progress(None));
@@ -141,7 +143,7 @@ impl Watcher {
         }
     }
 
-    /// A line without changes.
+    /// A progress line: the client's position, without changes. With `error`, it is the last line.
     fn progress(&self, error: Option<Problem>) -> Bytes {
         let (index, changes) = (self.after, Vec::new());
         let (made, mut line) = (Made { index, changes }, Vec::new());
@@ -189,7 +191,8 @@ impl Watcher {
 }
 
 impl SharedLines {
-    /// The line with this name, which is rendered unless a different watcher still holds it.
+    /// The line for this log index and prefix. Calls `render` unless a different watcher still
+    /// holds that line.
     fn line(
         &self,
         name: (u64, String),

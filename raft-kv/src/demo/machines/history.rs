@@ -11,7 +11,8 @@ use raft_core::id::LogId;
 
 use crate::linearizability::{Moment, Value};
 
-/// The operations so far, and a clock that returns each moment once. All clients share it.
+/// The operations so far, and a logical clock that never returns the same moment twice. All clients
+/// share it.
 #[derive(Debug)]
 pub(super) struct History {
     operations: Mutex<Vec<Operation>>,
@@ -46,7 +47,7 @@ impl History {
     pub(super) fn new() -> Self {
         Self {
             operations: Mutex::default(),
-            // No key has a value at moment zero.
+            // Moment zero is reserved for the initial state, in which no key has a value.
             next_moment: AtomicU64::new(1),
             next_value: AtomicU64::new(1),
         }

@@ -116,7 +116,7 @@ impl Verdict {
             match told {
                 OperationResult::Written { value, .. } => register.write(value, began, Some(ended)),
                 OperationResult::Unknown { value } => register.write(value, began, None),
-                // Reading it is a violation, like reading any value that was never written.
+                // Leave the write out, so that reading its value is a violation.
                 OperationResult::NotWritten { .. } => {}
                 OperationResult::Read { value } => register.read(value, began, ended),
             }
@@ -129,7 +129,8 @@ impl Verdict {
     }
 }
 
-/// The operation as it was known at that moment.
+/// The operation as it was known at the moment `at`: a write that was still running has an unknown
+/// outcome. `None` for an operation that had not begun, and for a read that had not ended.
 fn before(operation: &Operation, at: Moment) -> Option<Operation> {
     if operation.began > at {
         return None;
@@ -147,8 +148,9 @@ fn before(operation: &Operation, at: Moment) -> Option<Operation> {
     })
 }
 
-/// The operations without the writes that were given up. An earlier read is kept only if its write
-/// was acknowledged, because the entry of any other write is unknown.
+/// The operations without the writes that the recovery at `at` has discarded. An earlier read is
+/// kept only if its write was acknowledged and kept, because it is unknown whether any other write
+/// has survived.
 fn after(
     operations: &[Operation],
     at: Moment,

@@ -97,7 +97,7 @@ impl Load {
             .await
     }
 
-    /// Waits until each client has given up a write.
+    /// Waits until a further write of each client has timed out.
     pub(super) async fn give_up(&self) -> Result<(), Failure> {
         self.each("write that takes too long", |counts| counts.given_up)
             .await
@@ -191,8 +191,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Most keys are shared. A client's own key is written only once, so a lost write stays
-    /// visible.
+    /// The key for a client's operation number `step`. Most keys are shared. A client's own key is
+    /// written only once, so a lost write stays visible.
     fn key(&self, step: usize) -> Arc<str> {
         if step.is_multiple_of(OWN_EVERY) {
             return format!("client {}/{step}", self.number).into();
@@ -225,8 +225,8 @@ impl Worker {
         Ok(is_done)
     }
 
-    /// Reads through one server after the other. A server that is down, or has an earlier epoch,
-    /// gives no result.
+    /// Reads the key from one server, a different one for each `step`. A server that is down, or
+    /// has an earlier recovery epoch, gives no result.
     async fn read(&self, key: &Arc<str>, step: usize) -> Result<(), Failure> {
         let servers = &self.load.servers;
         let Some(server) = servers.get((step + self.number) % servers.len()) else {
@@ -248,12 +248,14 @@ fn shared_key(number: usize) -> String {
     format!("shared {number}")
 }
 
-/// Longer than an election, and shorter than a person would wait.
+/// The timeout of a write: longer than an election, and shorter than a person would wait.
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 const READ_WITHIN: Duration = Duration::from_millis(200);
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 /// Much longer than any event takes, even on a busy machine.
 const EVENT_WITHIN: Duration = Duration::from_secs(60);
 const READERS: usize = 16;
+/// The number of keys that all clients write.
 const SHARED: usize = 16;
+/// One in this many writes goes to a key of the client's own.
 const OWN_EVERY: usize = 8;

@@ -46,7 +46,7 @@ pub(crate) struct MachinesOptions {
     transport: TransportKind,
 }
 
-/// Runs it on data in `directory`.
+/// Runs the demo, with its data in `directory`.
 ///
 /// # Errors
 /// [`Failure`] if an acknowledged write is lost, the clients got impossible results, or the cluster does
@@ -63,7 +63,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
     let adjust = |config: &mut ServerConfig| {
         config.raft.store = options.store;
         config.raft.transport = options.transport;
-        // So few that replaced machines get snapshots too.
+        // Keep the logs short, so that replaced machines need snapshots too.
         config.raft.tuning.snapshot_entries = 1_000;
         config.raft.tuning.trailing_entries = 100;
     };

@@ -76,7 +76,7 @@ impl Operator {
                 .raft
                 .store;
             let number = follower.to_string();
-            // The last two are used if the node has lost its disk.
+            // `--node` and `--store` are needed only if the node has lost its disk.
             let whose = ["--node", &number, "--store", store.as_str()];
             let follow = ["recover", &data, "--follow", plan, "--yes"];
             self.kv(&[follow.as_slice(), &whose].concat()).await?;
@@ -96,7 +96,7 @@ fn write_members(file: &Path, config: &ServerConfig, members: &[u64]) -> Result<
     std::fs::write(file, text).or_fail(|| format!("cannot write {}", file.display()))
 }
 
-/// The plan that this node must follow, according to its step.
+/// Extracts the argument of `--follow` for this node from the steps that `kv recover` has printed.
 fn following(steps: &str, node: u64) -> Result<&str, Failure> {
     let begin = format!("on node {node} ");
     let step = steps

@@ -52,7 +52,8 @@ impl Scenarios {
         Ok(())
     }
 
-    /// Gives a machine an older copy of its disk. Then the cluster depends on that machine.
+    /// Restarts a follower on an older copy of its disk. Then stops the other follower, so that the
+    /// quorum depends on the restored one.
     pub(super) async fn restore_old_copy(&mut self) -> Result<(), Failure> {
         say(format_args!(
             "\n2. a machine is restored from an older copy of its directory"
@@ -123,7 +124,7 @@ impl Scenarios {
             "   no write is acknowledged any more, and each client has seen a write time out"
         ));
         let config = self.cluster.config_path(survivor).display().to_string();
-        // Fails, because the cluster is not available.
+        // The command fails, because the cluster is unavailable. Its output is in the error.
         let status = self.operator.kv(&["status", "--config", &config]).await;
         let status = status.unwrap_or_else(|failure| failure.to_string());
         let remedy = status.lines().find(|line| is_remedy(line));
@@ -198,7 +199,8 @@ impl Scenarios {
 
     /// Starts the lost majority again, with all its data, beside the recovered cluster.
     async fn bring_back(&mut self, lost: &[u64], survivor: u64) -> Result<(), Failure> {
-        // They would reject writes as soon as they heard of the recovery.
+        // Stop the survivor first, because the lost nodes would reject writes as soon as they heard
+        // of the recovery.
         self.cluster.kill(survivor);
         lost.iter().try_for_each(|id| self.cluster.start(*id))?;
         let astray = Client::new(lost.iter().map(|id| self.cluster.url(*id)));
@@ -234,7 +236,8 @@ impl Scenarios {
             if now.last >= self.load.history.last_acknowledged() {
                 return Ok(leader);
             }
-            // Another node has led in between, so these disks are still needed.
+            // A different node has led meanwhile, so this one lacks acknowledged writes. Restart
+            // the others, and try again.
             followers
                 .iter()
                 .try_for_each(|id| self.cluster.start(*id))?;
@@ -244,7 +247,7 @@ impl Scenarios {
         }
     }
 
-    /// Waits until a node has this entry, and the leader counts its vote.
+    /// Waits until a node has applied the entry `through`, and the leader counts its vote.
     async fn vote_again(&mut self, id: u64, through: u64) -> Result<(), Failure> {
         let began = Instant::now();
         let is_back = |node: &NodeReport| node.applied >= through && node.rebuilding.is_none();
