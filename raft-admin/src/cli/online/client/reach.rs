@@ -23,7 +23,8 @@ impl Session<'_> {
 
         let is_given = |url: &&String| self.nodes.iter().any(|it| it.trim_end_matches('/') == *url);
         let Some(url) = host.url.as_ref().filter(|url| !is_given(url)) else {
-            // Never reroute a URL that the operator has given.
+            // The host has no URL, or one that the operator gave, so no relay is recorded. If the
+            // host itself answered at the gateway, use the gateway's URL.
             if gateway.is_own {
                 host.url = Some(gateway.url.clone());
             }
