@@ -28,12 +28,17 @@ pub(super) struct Action {
 /// The kind of the action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ActionKind {
+    /// The node's election timeout expires.
     Timeout,
     Heartbeat,
+    /// The message or snapshot with this number in `Parcels` arrives.
     Arrives(Id),
+    /// All pending writes become durable.
     SyncsAll,
+    /// Only the oldest pending write becomes durable.
     SyncsFirst,
     Crashes(Kept),
+    /// The state machine runs its next job.
     MachineWorks,
     Proposes(u8),
     Reads(u8),
@@ -48,10 +53,12 @@ pub(super) enum ActionKind {
     /// Removes the voter at this position and adds it again, in one change.
     Readds(u8),
     LosesDisk,
+    /// The node restarts on an earlier image of its disk (see `Bounds::old_copies`).
     GetsOldCopy,
     /// The node's host reports this state of contact with the node at this position.
     LearnsContact(u8, Contact),
-    /// Its transport reports that messages to the node at this position were lost. Only the check of liveness does that.
+    /// The node's transport reports that messages to the node at this position were lost. Only the
+    /// liveness check uses this action.
     LearnsOfLoss(u8),
 }
 
@@ -92,7 +99,7 @@ impl ActionKind {
         }
     }
 
-    /// The other node that the action refers to.
+    /// The position of the other node that the action refers to, if any.
     pub(super) const fn names(self) -> Option<u8> {
         match self {
             Self::Transfers(place)

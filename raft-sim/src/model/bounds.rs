@@ -53,8 +53,9 @@ pub struct Bounds {
     /// node forgets no vote, and every other node has the entries that it forgets. So the copy is the disk
     /// at the node's last vote, and the action is tried only in such states. The default is 0.
     pub old_copies: u8,
-    /// The number of times that a host tells a node that a different one is delegated, down, or watched by heartbeats again,
-    /// whether or not that is true. The default is 0.
+    /// The number of times that a host changes a node's view of a peer, whether or not the new view
+    /// is true. The peer is then down, or delegated (the hosts' heartbeats replace the group's), or
+    /// watched by the group's heartbeats again. The default is 0.
     pub contacts: u8,
     /// Whether to check that the group recovers from every state. The messages in flight are lost, and all
     /// later ones arrive. Then every member must apply a new command and every voter must have its vote,
@@ -92,7 +93,8 @@ pub enum Start {
     Bootstrap,
     /// The first node leads, and all nodes have committed its first entry. No message is in flight.
     Elected,
-    /// As [`Start::TwoRivals`], but the first node's entry is the jump of a restore. Applying it is a separate action.
+    /// As [`Start::TwoRivals`], but the first node's entry is a *jump*: it ends the restore of a
+    /// backup, and makes the log skip to a far higher index. Applying it is a separate action.
     RivalJump,
     /// As [`Start::Elected`], but the smallest quorum of the last voters has since elected one of them, and committed its first
     /// entry. The other nodes know nothing of that, so the first one still leads. With fewer than three voters this equals
@@ -178,5 +180,5 @@ impl Bounds {
     }
 }
 
-/// This is too short to be visible in the times in the log.
+/// The model's election timeout. It is too short to show in the timestamps of log entries.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_nanos(1);

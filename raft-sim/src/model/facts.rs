@@ -79,7 +79,8 @@ pub(super) fn check_disks<'a>(
                 let counts = |disk: &Node| {
                     membership.admits(disk.id, disk.incarnation()) && disk.durable().holds(link)
                 };
-                // An acknowledgement may arrive after its disk was lost.
+                // An acknowledgement may arrive after its sender has lost the disk, so lost disks
+                // count too.
                 let holds = |voter: &NodeId| {
                     let lost = lost.iter().copied().filter(|disk| disk.id == *voter);
                     find(*voter).is_some_and(counts) || lost.into_iter().any(counts)

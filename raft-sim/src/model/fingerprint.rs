@@ -2,9 +2,8 @@
 //!
 //! States that differ only in their absolute times must count as equal, or the search would never
 //! end. Every node's clock begins at [`CLOCK_START`], which is greater than every other number in
-//! the core. So the hash can distinguish times from other numbers, and uses the difference between
-//! a time and the node's current time. Two states that differ only in their absolute times are
-//! equal.
+//! the core. So the hash can distinguish times from other numbers, and hashes each time as its
+//! distance from the node's current time.
 
 use std::hash::{Hash, Hasher};
 
@@ -15,7 +14,7 @@ pub(super) const CLOCK_START: Timestamp = Timestamp::from_nanos(CLOCK_START_NANO
 
 const CLOCK_START_NANOS: u64 = 1 << 63;
 
-/// Hashes values, with times relative to the present.
+/// Hashes values, with times relative to `now`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fingerprinter {
     now: u64,

@@ -36,7 +36,9 @@ pub(super) enum Parcel {
 #[derive(Debug)]
 pub(super) struct Parcels {
     parcels: Table<Parcel>,
+    /// The receiver of each message, by the message's number.
     addressees: Vec<NodeId>,
+    /// The cells of the lists: a message's number, and the rest of its list.
     lists: Table<(Id, Id)>,
 }
 
@@ -61,7 +63,7 @@ impl Parcels {
         }
     }
 
-    /// The number of a message.
+    /// Interns a message, and returns its number.
     pub(super) fn number(&mut self, parcel: Parcel) -> Id {
         let to = parcel.to();
         let (id, is_new) = self.parcels.number(parcel);
@@ -95,7 +97,7 @@ impl Parcels {
         }
     }
 
-    /// The messages of a set, the newest first.
+    /// The messages of a set, the greatest number first.
     pub(super) fn iter(&self, set: Id) -> impl Iterator<Item = Id> {
         let mut rest = set;
         std::iter::from_fn(move || {

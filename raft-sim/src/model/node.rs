@@ -1,6 +1,11 @@
 //! One node of the model: the real consensus core, with a simulated disk and state machine.
 //! [`Turn`] computes the node's next state from one input, and executes the core's effects as a
 //! real node would.
+//!
+//! Two terms recur. An *old copy* is an earlier image of the node's disk, on which the node may
+//! restart as if an operator had put it back (see `Bounds::old_copies`). A *jump* is the entry that
+//! ends the restore of a backup by skipping log indexes: the log continues at a far higher
+//! position, the *landing* (see `check/jumps.rs`).
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -36,17 +41,21 @@ pub(super) struct Node {
     pub(super) id: NodeId,
     /// The number of disks that the node has lost.
     pub(super) disks_lost: u8,
-    /// The oldest copy of the disk that has all votes of this node. `None` if the search uses no copies.
+    /// The old copy on which the node may restart: its disk as of its last vote, or as of the start
+    /// of the search if it has not voted since. So a restart on the copy may forget entries, but no
+    /// vote. `None` if the search uses no old copies, or the node has lost its disk.
     copy: Option<Arc<Image>>,
-    /// Whether the node has restarted on a copy.
+    /// Whether the node has restarted on its old copy, which explains a loss of acknowledged
+    /// entries.
     pub(super) was_rolled_back: bool,
     /// The number of reads that were requested on this incarnation.
     reads: u8,
     pub(super) raft: Raft,
     disk: Disk,
     machine: Machine,
-    /// The jobs of the state machine, in order.
+    /// The pending jobs of the state machine, the oldest first.
     tasks: VecDeque<Task>,
+    /// The node's own clock. Only `Stimulus::Timeout` advances it.
     now: Timestamp,
 }
 
@@ -61,35 +70,43 @@ enum Task {
 /// An event that a node receives.
 #[derive(Clone, Debug)]
 pub(super) enum Stimulus {
-    /// An election timeout has passed without a message of a leader.
+    /// An election timeout has passed without a message from a leader.
     Timeout,
     /// A heartbeat is due.
     Heartbeat,
     Arrives(Parcel),
     /// This many of the waiting writes become durable, the oldest first.
     Synced(usize),
+    /// The node crashes, and restarts at once on what its disk has kept.
     Crash(Kept),
     /// The node restarts on an empty disk, with these initial members.
     NewDisk(Option<Membership>),
+    /// The node restarts on the old copy of its disk, as the same incarnation.
     OldCopy,
     /// The state machine does its next job.
     MachineWorks,
+    /// A client proposes a command that consists of this byte.
     Propose(u8),
+    /// A client requests a linearizable read with this ID.
     Read(u8),
     Transfer(NodeId),
     Change(MembershipChange),
+    /// The node's host reports a new state of its contact with this peer, such as that the peer is
+    /// down.
     Contact(NodeId, Contact),
+    /// The transport reports that messages to this peer were lost.
     Unreachable(NodeId),
 }
 
-/// The writes that a crash keeps, although the node did not know that they were durable. Longer prefixes
-/// need no variant, because they equal a crash after those writes became durable.
+/// The part of the unsynced writes that survives a crash. No variant keeps whole writes, because
+/// that equals an fsync of those writes followed by a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Kept {
     Nothing,
-    /// Term and vote are stored before the entries of the same or earlier writes.
+    /// Only the newest term and vote survive. A store may make them durable before the entries of
+    /// the same or earlier writes.
     HardState,
-    /// The oldest write is stored without its last entry.
+    /// The oldest write survives without its last entry.
     Torn,
 }
 
@@ -99,33 +116,40 @@ pub(super) struct Turn {
     pub(super) node: Node,
     pub(super) sent: Vec<Parcel>,
     pub(super) facts: Vec<Fact>,
-    /// The events that follow when all effects have been executed.
+    /// The events that effects have caused, such as fetched entries. The core receives them after
+    /// all effects of its current step have been executed.
     next: VecDeque<Event>,
     config: Config,
 }
 
-/// A fact that must agree with the rest of the trace.
+/// Something that the node did, which `facts.rs` checks against the rest of the trace.
 #[derive(Clone, Debug)]
 pub(super) enum Fact {
     Appended(Entries),
+    /// The node has voted for this candidate, which may be itself.
     Voted(Term, NodeId),
     /// The disk of this node lacks entries that it has acknowledged.
     LossFound(NodeId),
     Elected(Term),
+    /// The node's commit index has advanced from `from` to `through`.
     Committed {
         from: LogIndex,
         through: LogIndex,
-        /// The memberships before and after the step, if this node has decided the commit.
+        /// The memberships before and after the step, if this node advanced the commit index as the
+        /// leader, by counting replicas. `None` on a follower, and if a jump advanced it.
         decided: Option<[Arc<Membership>; 2]>,
     },
+    /// The hash of the state machine after this index.
     State(LogIndex, u32),
     /// A read was requested on this node, or this node has sent a request for a read index.
     ReadBegan(ReadId),
+    /// This node has sent `reader` the read index for its request.
     ReadConfirmed {
         reader: NodeId,
         read: ReadId,
         index: LogIndex,
     },
+    /// This node may answer the read from its state at this index.
     ReadServed(ReadId, LogIndex),
 }
 
@@ -137,6 +161,7 @@ impl Node {
         Ok(node)
     }
 
+    /// Starts a node on `disk`, through the product's own recovery code.
     fn start(
         (id, disks_lost): (NodeId, u8),
         reads: u8,
@@ -160,7 +185,8 @@ impl Node {
             group: identity.group,
             config: config.clone(),
             command_version: 0,
-            // A real node has a new seed at each start. That matters only for the numbers of its requests.
+            // A real node has a new seed at each start. In the model the seed affects only the IDs
+            // of the node's requests, so it needs to change only after a read or a lost disk.
             seed: identity.incarnation.get() + (u64::from(reads) << 32),
         };
         let now = CLOCK_START;
@@ -183,7 +209,8 @@ impl Node {
         incarnation(self.id, self.disks_lost)
     }
 
-    /// The last entry of the disk, if the disk has changed since its copy was made.
+    /// The last durable log entry, unless the old copy's log ends with the same one. `None` also if
+    /// there is no old copy.
     pub(super) fn last_beyond_copy(&self) -> Option<ChainLink> {
         let (now, then) = (self.durable().bounds(), self.copy.as_ref()?.bounds());
         (now.last != then.last).then_some(now.last)
@@ -210,7 +237,9 @@ impl Node {
         !self.tasks.is_empty()
     }
 
-    /// Whether a job must be done soon. A snapshot can always wait, and so can a jump.
+    /// Whether the state machine's next job runs at once when `Bounds::slow_machines` is off.
+    /// Taking a snapshot and applying a jump always remain separate actions, so that the search
+    /// also tries delaying them.
     fn has_urgent_task(&self) -> bool {
         match self.tasks.front() {
             Some(Task::Apply(entries)) => entries.last().and_then(Entry::landing).is_none(),
@@ -219,7 +248,7 @@ impl Node {
         }
     }
 
-    /// `None` if nothing is applied.
+    /// Stores a snapshot of the state machine on the disk. `None` if nothing is applied yet.
     fn store_snapshot(&mut self) -> Option<SnapshotMeta> {
         let (meta, snapshot) = Machine::saved(self.machine.meta()?.header, self.machine.encode());
         self.disk.keep_snapshot(meta.clone(), snapshot);
@@ -250,7 +279,8 @@ impl Node {
         )
     }
 
-    /// Whether such a crash differs from one that keeps only whole writes.
+    /// Whether a crash that keeps `kept` is worth trying now. A crash that keeps part of a write is
+    /// tried only if its result differs from keeping whole writes.
     pub(super) fn may_keep(&self, kept: Kept) -> bool {
         let unsynced = self.disk.unsynced();
         match kept {
@@ -274,6 +304,7 @@ impl Node {
     }
 }
 
+/// A distinct incarnation for each node and each of its disks.
 fn incarnation(id: NodeId, disks_lost: u8) -> Incarnation {
     Incarnation::new(id.get() + 10 * u64::from(disks_lost))
 }
@@ -322,7 +353,9 @@ impl Turn {
                 self.node.now = if self.node.is_leader() {
                     later
                 } else {
-                    // Exactly when the election timeout is due. The timer of a waiting read is always due.
+                    // Advance the clock exactly to the core's next deadline. Skip a deadline that
+                    // is due already, as that of a waiting read always is, and use the election
+                    // deadline instead.
                     let Node { raft, now, .. } = &self.node;
                     let next = raft.deadline().filter(|due| due > now);
                     next.or(raft.election_deadline()).unwrap_or(later).max(*now)
@@ -365,8 +398,8 @@ impl Turn {
         }
     }
 
-    /// Executes everything that follows at once, because the bounds do not make it a separate
-    /// action.
+    /// Runs the follow-up work that is not a separate action of the search: queued events, and,
+    /// unless the bounds make them slow, fsyncs and state machine jobs.
     fn settle(&mut self, bounds: &Bounds) -> CheckResult {
         loop {
             let writes = self.node.unsynced();
@@ -382,6 +415,8 @@ impl Turn {
         }
     }
 
+    /// Gives the core one event, records an election or a commit as a fact, and executes the
+    /// effects.
     fn step(&mut self, event: Event) -> CheckResult {
         let raft = &mut self.node.raft;
         let (before, membership) = (raft.status_brief(), raft.membership());
@@ -475,6 +510,7 @@ impl Turn {
         }
     }
 
+    /// Queues a job for the state machine.
     fn plan(&mut self, task: Task) -> CheckResult {
         self.node.tasks.push_back(task);
         Ok(())
@@ -499,7 +535,8 @@ impl Turn {
 
     fn fact_about_read(&self, message: &Message) -> Option<Fact> {
         match message.body {
-            // A node without reads only asks for the receiver's term.
+            // If no read was requested on this node, it sends `ReadIndex` only to learn the
+            // receiver's term.
             Body::ReadIndex { read, .. } if self.node.reads > 0 => Some(Fact::ReadBegan(read)),
             Body::ReadIndexReply { read, index } => Some(Fact::ReadConfirmed {
                 reader: message.to,
@@ -510,6 +547,7 @@ impl Turn {
         }
     }
 
+    /// Replaces the old copy with the current disk, so that a restart on the copy forgets no vote.
     fn copy_disk_after_vote(&mut self) {
         let Node { copy, disk, .. } = &mut self.node;
         if let Some(copy) = copy
@@ -625,7 +663,8 @@ impl Turn {
                     let fact = Fact::State(entry.index(), node.machine.hash);
                     self.facts.push(fact);
                 }
-                // On a jump, the current state stands in for the backup.
+                // A jump replaces the state with a backup. The model has no backups, so the machine
+                // keeps its data, moves to the landing, and stores a snapshot there.
                 if let Some(landing) = entries.last().and_then(Entry::landing) {
                     node.machine.last = landing;
                     node.store_snapshot();

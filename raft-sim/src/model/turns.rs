@@ -16,6 +16,8 @@ use crate::check::{Broken, panic_text};
 pub(super) struct Turns {
     fingerprints: Table<u128>,
     nodes: Vec<Node>,
+    /// The pairs of node state and action that were computed. `outcomes` has their results, in the
+    /// same order.
     known: Table<(Id, ActionKind)>,
     outcomes: Vec<Outcome>,
     facts: Vec<Vec<Fact>>,
@@ -24,6 +26,7 @@ pub(super) struct Turns {
 /// The result of a step.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
+    /// The node's next state.
     pub(super) node: Id,
     pub(super) sent: Box<[Id]>,
     /// The number of its set of facts. `None` if there are no facts.

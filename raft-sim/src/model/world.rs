@@ -17,9 +17,10 @@ pub(super) struct World {
     pub(super) nodes: [Id; NODES_MAX as usize],
     /// The messages in the network.
     pub(super) parcels: Id,
-    /// The known facts about the trace.
+    /// The state of the checkers, which have recorded the facts of the trace so far.
     pub(super) facts: Id,
-    /// The last state of each node that has lost its disk or got an old copy, as a set like `parcels`.
+    /// The state of each node just before it lost its disk or restarted on an old copy of it. The
+    /// set is interned like `parcels`.
     pub(super) lost: Id,
     pub(super) spent: Spent,
     /// Symmetry reduction: the number of nodes that any action has involved. All others are still
@@ -180,13 +181,15 @@ impl World {
     }
 }
 
-/// See [`Bounds::new_disks`].
+/// Whether `node` may lose its disk now. In a search from a bootstrap, a majority must keep their
+/// disks (see [`Bounds::new_disks`]).
 fn may_lose_disk(node: &Node, group: &[&Node], bounds: &Bounds) -> bool {
     let keeps = |other: &&&Node| other.id != node.id && other.disks_lost == 0;
     !bounds.bootstraps() || group.iter().filter(keeps).count() * 2 > group.len()
 }
 
-/// See [`Bounds::old_copies`].
+/// Whether `node` may restart on its old copy now: every node must have the entries that it would
+/// forget (see [`Bounds::old_copies`]).
 fn may_get_old_copy(node: &Node, group: &[&Node]) -> bool {
     let is_everywhere = |last| group.iter().all(|other| other.durable().holds(last));
     group.len() > 1 && node.last_beyond_copy().is_some_and(is_everywhere)

@@ -26,18 +26,20 @@ const PROPERTY: &str = "liveness";
 const ROUNDS_MAX: u8 = 60;
 /// The number of rounds after which a leadership transfer times out.
 const TRANSFER_ROUNDS: u8 = 4;
-/// The number of actions after which a group counts as sending messages without end.
+/// The number of actions after which the check concludes that the nodes never stop sending
+/// messages.
 const ACTIONS_MAX: usize = 10_000;
 /// The command that the group must apply. The search itself numbers its commands from 0.
 const COMMAND: u8 = u8::MAX;
 
 impl Search {
-    /// Checks the property in one state, if the bounds ask for it.
+    /// Checks that the group recovers from `world`, if the bounds ask for the liveness check.
     pub(super) fn recovers(&mut self, world: &World) -> CheckResult {
         if !self.bounds.liveness {
             return Ok(());
         }
-        // A transport reports the end of every snapshot transfer, so these cannot be lost silently.
+        // A transport reports the end of every snapshot transfer, so snapshots and their
+        // acknowledgements are delivered, unlike the other messages in flight.
         let is_transfer = |id: &Id| !matches!(self.parcels.get(*id), Some(Parcel::Message(_)));
         let transfers: Vec<Id> = self
             .parcels
@@ -68,13 +70,16 @@ impl Search {
     pub(super) fn elect_last(&mut self, world: &mut World) -> CheckResult {
         let voters = self.bounds.voters();
         let quorum = (voters - 1) / 2..voters;
-        // Each of them rejects a pre-vote until its own timeout.
+        // Each voter rejects pre-votes until its own election timeout has expired, so all of them
+        // must time out.
         for place in quorum.clone() {
             self.settle_among(&quorum, world, [action(place, ActionKind::Timeout)])?;
         }
         Ok(())
     }
 
+    /// Runs the fault-free schedule from `world`, after delivering the snapshot `transfers` in
+    /// flight. Fails unless the group recovers or has lost a quorum of disks.
     fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> CheckResult {
         self.end_wrong_contacts(world)?;
         self.report_losses(world)?;
@@ -130,8 +135,10 @@ impl Search {
         }
     }
 
-    /// On the model's clocks no append is ever overdue, so a leader notices a loss only by its next command. After a
-    /// jump it accepts none, so it is told.
+    /// Tells the leader that its messages in flight were lost, in a search from `Start::RivalJump`.
+    /// On the model's clocks no append is ever overdue, so a leader normally notices a loss only
+    /// when it sends its next command. But after a jump entry (see `check/jumps.rs`) it accepts no
+    /// commands.
     fn report_losses(&mut self, world: &mut World) -> CheckResult {
         let has_jump = self.bounds.start == Start::RivalJump;
         let Some((leader, _)) = self.leader(world).filter(|_| has_jump) else {
@@ -143,7 +150,8 @@ impl Search {
         Ok(())
     }
 
-    /// A host's information on contacts may be wrong only for a limited time, so correct it.
+    /// Resets every node's view of its peers to `Contact::Plain`. A real host's view may be wrong
+    /// only for a limited time.
     fn end_wrong_contacts(&mut self, world: &mut World) -> CheckResult {
         if world.spent.contacts == 0 {
             return Ok(());
@@ -206,7 +214,8 @@ impl Search {
         Some(action(place, what))
     }
 
-    /// Whether the membership is settled, every voter has its vote, and every member has applied `entry`.
+    /// Whether no membership change is in progress, the membership records every voter's current
+    /// incarnation, and every member has applied `entry`.
     fn has_recovered(&self, world: &World, entry: LogId) -> bool {
         let Some((_, leader)) = self.leader(world) else {
             return false;
@@ -224,14 +233,16 @@ impl Search {
         is_settled && leader.raft.status_brief().term == entry.term && members.all(has_recovered)
     }
 
-    /// Whether a disk was lost, and the voters that still have their votes are no quorum of some node's
-    /// membership. Only an operator can recover such a group. A group that nobody reconfigures must survive
-    /// the loss of any minority, whatever its memberships say.
+    /// Whether lost disks excuse a group that does not recover: in some node's membership, the
+    /// voters whose votes still count do not form a quorum. Only an operator can recover such a
+    /// group. Without membership changes, the loss of a minority is never an excuse, whatever the
+    /// memberships say.
     fn has_lost_quorum(&self, world: &World) -> bool {
         let lacks_quorum = |membership: &Membership| {
             let has_vote = |node: &Node| match membership.incarnation(node.id) {
                 Some(recorded) => recorded == node.incarnation(),
-                // The first election counts votes by id, and a learner is recorded when it is promoted.
+                // No incarnation is recorded. The first election counts votes by node ID, and a
+                // learner's incarnation is recorded when it is promoted.
                 None => {
                     node.disks_lost == 0
                         && (membership.is_founding() || !membership.is_voter(node.id))

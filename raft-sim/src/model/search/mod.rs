@@ -23,19 +23,21 @@ pub(super) struct Search {
     bounds: Bounds,
     turns: Turns,
     parcels: Parcels,
+    /// The distinct states of the checkers. `World::facts` is a number in this table.
     checks: Table<Checks>,
-    /// A cache: the pairs of checker state and new facts that were seen, and the checker state that
-    /// each led to.
+    /// A cache for `note`: the pairs of checker state and new facts that were checked already.
     noted: Table<(Id, Id)>,
+    /// The checker state that each pair in `noted` led to.
     noted_to: Vec<Id>,
     worlds: Table<World>,
     /// The state from which each state was first reached. The first state refers to itself.
     parents: Vec<Id>,
-    /// The states from which the group is known to recover, by what [`Search::recovers`] depends on.
+    /// The states that `recovers` has checked already, reduced to what its result depends on: the
+    /// nodes, and the snapshot transfers in flight.
     recovering: Table<([Id; NODES_MAX as usize], Vec<Id>)>,
     transitions: u64,
     actions: [u64; KINDS.len()],
-    /// The deliveries of a request for a read index that a leader has confirmed at once.
+    /// How often a leader has confirmed a read index at once, without a heartbeat round.
     reads_without_round: u64,
     elections_most: u64,
 }
@@ -160,7 +162,7 @@ impl Search {
         Ok(())
     }
 
-    /// Whether the action delivers a request for a read index, and the network then has a new confirmation.
+    /// Whether the action delivers a `ReadIndex` request that the leader confirms in the same step.
     fn confirms_at_once(&self, before: &World, action: Action, after: &World) -> bool {
         let body = |parcel: Id| match self.parcels.get(parcel)? {
             Parcel::Message(message) => Some(&message.body),
@@ -210,7 +212,7 @@ impl Search {
         Ok(Some(next))
     }
 
-    /// One node receives an event, and its messages are added to the network.
+    /// As `step`, and adds the node's messages to the network.
     fn turn(&mut self, world: &mut World, action: Action) -> Result<Outcome, Broken> {
         let outcome = self.step(world, action)?;
         for parcel in &outcome.sent {
@@ -219,7 +221,8 @@ impl Search {
         Ok(outcome)
     }
 
-    /// One node receives an event, and the properties are checked.
+    /// One node receives an event, and the properties are checked. The caller decides what happens
+    /// to the node's messages.
     fn step(&mut self, world: &mut World, action: Action) -> Result<Outcome, Broken> {
         let Action { actor, what } = action;
         let before = world.node(actor);
@@ -236,6 +239,8 @@ impl Search {
         Ok(outcome)
     }
 
+    /// Checks the `facts` of a step of `node` against the checker state `checks`, and returns the
+    /// next checker state.
     fn note(&mut self, checks: Id, node: Id, facts: Id) -> Result<Id, Broken> {
         if let Some(known) = self.noted.find(&(checks, facts))
             && let Some(after) = self.noted_to.get(usize::try_from(known).unwrap_or(0))
@@ -288,7 +293,8 @@ impl Search {
         Ok(())
     }
 
-    /// Removes the messages that were sent since `before`, the oldest first.
+    /// Removes from the network the messages that were sent since `before` and match `is_wanted`,
+    /// and returns them in the order of their numbers.
     fn take_back(
         &mut self,
         before: &World,
