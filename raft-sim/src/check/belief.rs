@@ -57,7 +57,7 @@ impl Step<'_> {
         // What one incarnation has stored says nothing about the next one.
         let incarnation = known.and_then(|known| known.incarnation);
         let mut disks = node.disks().filter(|(of, _)| Some(*of) == incarnation);
-        // A later leader may have replaced the entry without this leader's knowledge.
+        // A leader of a later term may have replaced the entry without this leader's knowledge.
         let has_moved_on = disks.any(|(_, disk)| disk.term() > self.after.term);
         let has_held = incarnation.is_some_and(|incarnation| node.has_held(incarnation, matched));
         if has_moved_on || has_held || matched == ChainLink::ORIGIN {

@@ -8,10 +8,10 @@ use super::step::{Step, StepEvent};
 use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
-/// The number of messages that may exceed the window: one that asks again for a reply that may be
-/// lost, and one probe.
+/// The number of appends by which one step may exceed the in-flight limit: one that asks again for
+/// a reply that may be lost, and one probe.
 const PROBES_MAX: usize = 2;
-/// More bytes than any command of the simulator's own machine has.
+/// An upper bound on the size of a command of the simulator's own state machine.
 const COMMAND_BYTES_MAX: usize = 256;
 
 impl Step<'_> {
@@ -36,6 +36,8 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Checks the limits on appends in flight to each follower, and on the bytes of unapplied
+    /// proposals.
     pub(crate) fn keeps_bounds(&self, watched: &ProcessHistory) -> CheckResult {
         let (config, in_use) = (self.config, &watched.in_use);
         let receivers = self.effects.iter().filter_map(|effect| match effect {

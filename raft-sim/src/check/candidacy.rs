@@ -11,9 +11,9 @@ use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// A follower whose election timeout has passed must campaign if it is a voter in its newest
-    /// membership, or in the one in force until that is committed. It may be the only node that can
+    /// membership, or, until that is committed, in the one before. It may be the only node that can
     /// lead (thesis §4.2.2). A node that has diverged, is drained, has a lower priority or waits
-    /// for an upgrade leaves the first timeouts to the others.
+    /// for an upgrade (`is_outdated`) is exempt, because it lets the others campaign first.
     pub(crate) fn campaigns_when_due(&self, is_outdated: bool) -> CheckResult {
         let BeforeStep {
             local,
@@ -50,6 +50,8 @@ impl Step<'_> {
         broken("who has a vote campaigns", detail)
     }
 
+    /// Checks that a node which starts a campaign is allowed to. `restores` tells whether its state
+    /// machine is installing a snapshot.
     pub(crate) fn campaigns_rightly(
         &self,
         watched: &ProcessHistory,

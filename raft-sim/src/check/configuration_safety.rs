@@ -96,8 +96,8 @@ impl Checks {
         broken(PROPERTY, detail)
     }
 
-    /// Finds a new voter that lacks entries which were committed three election timeouts ago. It
-    /// must catch up before it gets a vote (thesis §4.2.1).
+    /// Finds a new voter that lacks entries which were committed three election timeouts ago. A
+    /// node must catch up before it becomes a voter (thesis §4.2.1).
     fn lagging(
         &self,
         step: &Step<'_>,
@@ -120,6 +120,7 @@ impl Checks {
         })
     }
 
+    /// The group's commit index at the time `then`.
     fn committed_by(&self, then: Timestamp) -> LogIndex {
         let earlier = self.progress.iter().rev().find(|(at, _)| *at <= then);
         earlier.map_or(LogIndex::ZERO, |(_, committed)| *committed)
@@ -152,7 +153,7 @@ fn appended<'a>(step: &Step<'a>) -> Option<&'a Membership> {
 }
 
 /// Whether the memberships differ only in their recorded incarnations. The leader of a bootstrap
-/// may record those again until its first entry is committed.
+/// may record the incarnations again until its first entry is committed.
 fn only_records(old: &Membership, new: &Membership) -> bool {
     old.voters() == new.voters()
         && old.outgoing() == new.outgoing()
@@ -170,6 +171,6 @@ fn is_a_step(old: &Membership, new: &Membership) -> bool {
     }
 }
 
-/// The length of the commit history. It exceeds the number of commits in the longest time that a
-/// checker looks back.
+/// The maximum length of `Checks::progress`. It exceeds the number of commits in the longest time
+/// that a checker looks back.
 const PROGRESS_MAX: usize = 4_096;

@@ -53,6 +53,8 @@ impl Step<'_> {
         }
     }
 
+    /// Whether the node must ignore `candidate`: it leads, has heard a different leader within an
+    /// election timeout, or has just restarted while a leader may hold a lease.
     fn hears_another(&self, candidate: NodeId, watched: &ProcessHistory) -> bool {
         let time_limit = self.config.election_timeout;
         let local = self.moment.local;

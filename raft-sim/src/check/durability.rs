@@ -8,7 +8,8 @@ use super::step::Step;
 use super::{CheckResult, Checks, Nodes, broken};
 
 impl Step<'_> {
-    /// The commit used the membership before the step, or the one that the step has appended.
+    /// Checks that a quorum has the leader's last committed entry on disk. The quorum may be of the
+    /// membership before the step, or of the one that the step has appended.
     pub(crate) fn commits_what_a_quorum_has(&self, nodes: Nodes<'_>) -> CheckResult {
         let Some(link) = self.raft.link_at(self.after.committed) else {
             return Ok(());
@@ -25,8 +26,8 @@ impl Step<'_> {
 }
 
 impl Checks {
-    /// Checks that a majority of each half of `membership` has the entry that a leader committed.
-    /// `holds` tells whether a voter's disk has it.
+    /// Checks that a majority of each voter set of `membership` (a joint one has two) has the entry
+    /// that a leader committed. `holds` tells whether a voter's disk has it.
     pub(crate) fn committed_by_leader(
         leader: NodeId,
         link: ChainLink,

@@ -22,7 +22,8 @@ impl Step<'_> {
             return Ok(());
         };
 
-        // A leader, or a node that hears one, does not answer a candidate that disturbs the group.
+        // A vote request is rightly ignored by a leader, by a node that follows one, and possibly
+        // by any node with lease reads, unless it is part of a leadership transfer.
         let is_ignored = matches!(
             self.moment.took,
             StepEvent::Message {
@@ -99,8 +100,8 @@ impl Step<'_> {
             match effect {
                 Effect::Restore(meta) => {
                     let (to, known) = (meta.id().index, self.moment.before.committed);
-                    // Healing replaces the state of a machine that has stopped behind the commit
-                    // index.
+                    // Healing (see `healing.rs`) may restore a snapshot at or below the commit
+                    // index, because the diverged machine has stopped applying before there.
                     let is_healed = self.moment.is_healing && to >= watched.fed;
                     if to <= known && !is_healed {
                         let detail = format!("node {node} committed {known}, and restores {to}");
@@ -146,8 +147,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A forwarded read is confirmed by a round that began after it, and that a quorum has answered (thesis
-    /// §6.4), unless the reader and the leader are a quorum.
+    /// A leader confirms a follower's read only after a quorum has answered a heartbeat round that
+    /// began after the request (thesis §6.4). No round is needed if the follower and the leader
+    /// form a quorum.
     pub(crate) fn confirms_rightly(&self, watched: &ProcessHistory) -> CheckResult {
         let answered = watched.rounds.confirmed;
         for effect in self.effects {
@@ -175,8 +177,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A lease begins when the round was sent that a quorum has answered, and is shortened by the possible
-    /// drift of clocks (thesis §6.4.1).
+    /// A lease must end in time. It begins when the leader sent the newest heartbeat round that a
+    /// quorum has answered, and lasts an election timeout less the possible clock drift (thesis
+    /// §6.4.1).
     pub(crate) fn has_no_long_lease(&self, watched: &ProcessHistory) -> CheckResult {
         let local = self.moment.local;
         if !self.config.lease_reads || !self.raft.has_lease_at(local) {

@@ -37,9 +37,9 @@ impl Checks {
         }
     }
 
-    /// Records a vote when it leaves a node, and a candidate's own vote when it asks for others. The record
-    /// survives crashes. Votes of an incarnation whose disk was lost do not count together with votes of
-    /// the next one.
+    /// Records a vote when it is sent, and a candidate's own vote when it sends vote requests.
+    /// Fails on a second vote in a term. The record survives crashes, but is kept per incarnation:
+    /// a node that has lost its disk may vote again in the same term.
     pub(crate) fn voted(
         &mut self,
         (voter, incarnation): (NodeId, Incarnation),
@@ -55,8 +55,8 @@ impl Checks {
         }
     }
 
-    /// A leader has the votes of a majority, in each half if the membership is joint. The votes
-    /// must be of its term, and from the recorded incarnations. During a bootstrap none are
+    /// A leader has the votes of a majority, in both voter sets if the membership is joint. The
+    /// votes must be of its term, and from the recorded incarnations. During a bootstrap none are
     /// recorded, so votes count by node ID, and the leader needs all of them.
     pub(crate) fn has_votes(&self, step: &Step<'_>, own: Incarnation) -> CheckResult {
         let (leader, term) = (step.node, step.after.term);

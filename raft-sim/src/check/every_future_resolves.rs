@@ -31,7 +31,8 @@ pub(crate) enum Asked {
     Change(u64),
     /// A snapshot of everything that was applied.
     Snapshot(u64),
-    /// The end of the snapshot in progress. Nobody is told of it when the node stops.
+    /// Not a caller's request: a snapshot is in progress, and must end. A node may stop without
+    /// ending it.
     SnapshotEnd,
 }
 

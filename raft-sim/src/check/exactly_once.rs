@@ -28,8 +28,9 @@ pub(crate) struct ExactlyOnce {
 #[derive(Clone, Debug)]
 struct ExpectedSession {
     limits: SessionLimits,
+    /// The group time at which the session expires.
     until: ClusterTime,
-    /// The client has all answers below this number.
+    /// The client has acknowledged all answers below this sequence number.
     floor: Sequence,
     first_answers: BTreeMap<Sequence, Bytes>,
 }
@@ -44,7 +45,7 @@ impl ExactlyOnce {
     ) -> Result<(), String> {
         let request = Request::decode(command);
         let reply = match &request {
-            // The machine's own response.
+            // A command outside any session gets the state machine's response without a wrapper.
             Ok(Request::Plain(_)) => Some(Reply::Applied(reply.clone())),
             Ok(_) | Err(_) => Reply::decode(reply),
         };
@@ -151,7 +152,7 @@ impl ExpectedSession {
     }
 }
 
-/// Whether the reply is the next number that the machine counts.
+/// Counts one more applied command, and returns whether the reply is that count.
 fn is_count(reply: &Reply, applied: &mut u64) -> bool {
     *applied += 1;
     matches!(reply, Reply::Applied(count) if count.as_ref() == applied.to_le_bytes())

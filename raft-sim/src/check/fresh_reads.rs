@@ -29,8 +29,9 @@ impl Checks {
         }
     }
 
-    /// Checks the read index that a leader sends to `node`. This finds a stale read in fewer
-    /// actions than serving it takes.
+    /// Checks the read index that a leader sends to `node`. This finds a stale read some actions
+    /// before it is served. It is skipped once a jump entry exists (see `jumps.rs`), because a read
+    /// index may then name the jump in place of the higher index at which the log continues.
     pub(crate) fn read_is_told(&self, node: NodeId, read: ReadId, index: LogIndex) -> CheckResult {
         if !self.jumps.is_empty() {
             return Ok(()); // The index of a jump stands for that of its landing.

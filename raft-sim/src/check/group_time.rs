@@ -79,8 +79,9 @@ impl GroupTime {
         Ok(())
     }
 
-    /// Checks the `time` that a read returned on a node that has applied `last`. That entry must
-    /// have been created at `after` or later, and `time` must not exceed its stamp.
+    /// Checks the group `time` that a read returned on a node whose last applied entry is `last`.
+    /// That entry must have been created at `after` or later, and `time` must not exceed the
+    /// entry's timestamp.
     pub(crate) fn told(&self, last: ChainLink, time: ClusterTime, after: Timestamp) -> CheckResult {
         let stamp = self.0.get(&(last.id.index, last.checksum));
         let stamp = stamp.copied().unwrap_or_default();
@@ -117,7 +118,7 @@ fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckRes
         return broken(PROPERTY, detail);
     }
 
-    // A backup contains the group's time of its state, and the time continues from there.
+    // Restoring a backup may move the group's time, which continues from the time in the backup.
     let is_moved = matches!(
         entry.payload().as_restoration(),
         Some(Restoration::End { .. } | Restoration::Jump { .. })

@@ -17,7 +17,7 @@ use crate::node::SimNode;
 
 const DETERMINISTIC: &str = "a deterministic machine is never healed";
 const COPIED: &str = "a replaced state is in a durable copy";
-/// The property that [`is_in_service`] decides.
+/// The name of the property that [`is_in_service`] tests.
 pub(crate) const SERVED: &str = "healing leaves a member that serves";
 
 /// What the checker knows about one group's digest comparisons.
@@ -27,9 +27,10 @@ pub(crate) struct Healings {
     pub(crate) may_differ: bool,
     /// Whether a fault has made a digest depend on more than the state.
     pub(crate) has_faulty_digest: bool,
-    /// The number of comparison entries that replicas have written.
+    /// The number of entries that replicas have written for digest comparisons.
     pub(crate) entries_written: u64,
-    /// The digests at each comparison. `None` for a node whose incarnations have computed different ones.
+    /// Each node's digest, by the log index of the comparison. `None` for a node that has computed
+    /// different digests for one index.
     sums: BTreeMap<LogIndex, BTreeMap<NodeId, Option<u128>>>,
 }
 
@@ -39,8 +40,9 @@ impl Healings {
         known.or_insert(Some(sum)).take_if(|known| *known != sum);
     }
 
-    /// Checks after a replica's turn that it suspects its state or its digest only if a fault gave
-    /// cause, and that it does not lead while it waits to be healed.
+    /// Checks after each turn of the event loop that a replica reports divergence or a faulty
+    /// digest only if a fault has caused one, and that it does not lead while it waits to be
+    /// healed.
     pub(crate) fn suspects_rightly(&self, node: NodeId, replica: &Replica) -> CheckResult {
         let raft = replica.raft();
         if !self.may_differ && !is_in_service(raft) {
@@ -59,11 +61,13 @@ impl Healings {
         Ok(())
     }
 
-    /// Checks that the state which `leader` has announced to heal was not that of a majority.
+    /// Checks, when `leader` announces that a member was healed, that a majority did not share the
+    /// replaced state.
     pub(crate) fn heals_a_minority(&self, leader: &Raft, healed: &Healed) -> CheckResult {
         let Healed { node, index, .. } = healed;
         let sum_of = |node: &NodeId| *self.sums.get(index)?.get(node)?;
-        // A later membership may have a different majority from the one that decided.
+        // Skip the check if the membership has changed since the comparison, because its majority
+        // may then be a different one.
         let Some(sum) = sum_of(node).filter(|_| leader.membership_at().index < *index) else {
             return Ok(());
         };
@@ -101,7 +105,7 @@ impl Step<'_> {
     }
 }
 
-/// The copy that a report names for this node is on its disk.
+/// Checks that the node has the saved copy of its old state that the `Healed` report names.
 pub(crate) fn has_reported_copy(node: &SimNode, healed: &Healed) -> CheckResult {
     match node.copies.has_name(&healed.copy) {
         true => Ok(()),
@@ -109,7 +113,8 @@ pub(crate) fn has_reported_copy(node: &SimNode, healed: &Healed) -> CheckResult 
     }
 }
 
-/// Whether no comparison keeps this member from applying commands and answering reads.
+/// Whether this member has neither diverged nor is being healed, so that it applies commands and
+/// answers reads.
 pub(crate) fn is_in_service(raft: &Raft) -> bool {
     !sim::is_healing(raft) && !sim::has_diverged(raft)
 }

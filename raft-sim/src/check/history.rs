@@ -33,12 +33,14 @@ impl Checks {
             *committed = kept.min(*committed);
         }
         self.progress.clear();
-        // The survivor's entries stay, including those that a later leader had replaced elsewhere.
+        // A rejected write may still be applied now: the survivor keeps all its entries, including
+        // those that a later leader had replaced elsewhere.
         self.rejected.clear();
         kept
     }
 
-    /// A recovered group has committed the forced membership, and so every entry that the survivor had.
+    /// Checks that a recovered group has committed `forced`, the membership entry that the recovery
+    /// appended, and so every entry that the survivor had.
     pub(crate) fn has_recovered(&self, forced: ChainLink) -> CheckResult {
         match self.committed_entry(forced.id.index) {
             Some(committed) if committed == forced => Ok(()),

@@ -21,7 +21,8 @@ impl Step<'_> {
         let is_admitted = moment.membership.admits(self.node, node.incarnation);
         let is_given = self.raft.vote().is_some()
             && (self.raft.vote() != moment.vote || self.after.term > moment.before.term);
-        // A node that finds that its disk has lost data records a vote for the leader, which is elected already.
+        // A node that discovers lost data on its disk records a vote for the current leader. That
+        // vote elects nobody, so it is exempt.
         let is_late = matches!(
             moment.took,
             StepEvent::Message {
@@ -60,7 +61,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A leader removes only the incarnation that was reported as ended, and none that is still running.
+    /// When a member reports that an earlier incarnation of it has ended, the leader removes only
+    /// that incarnation from the membership, and never one that is still running.
     pub(crate) fn strikes_off_who_is_over(&self, nodes: Nodes<'_>) -> CheckResult {
         let (StepEvent::Message { from, .. }, Some(over)) =
             (self.moment.took, self.moment.claims_over)
@@ -69,7 +71,8 @@ impl Step<'_> {
         };
         let (before, after) = (&self.moment.membership, self.raft.membership());
         let recorded = before.incarnation(from);
-        // A requested change of the membership continues normally.
+        // Only a settled membership is checked, because a requested change may remove an
+        // incarnation too.
         let is_settled = before.goal().is_none() && !before.is_joint();
         let is_struck_off = self.after.is_leader
             && is_settled

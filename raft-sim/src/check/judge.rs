@@ -9,7 +9,7 @@ use super::{CheckResult, Checks, Cores, Nodes};
 use crate::node::SimNode;
 
 impl Step<'_> {
-    /// The rules that a node keeps whatever the others tell it.
+    /// Checks the rules that a node must keep whatever messages it receives.
     pub(crate) fn keeps_its_promises(
         &self,
         watched: &mut ProcessHistory,
@@ -23,7 +23,7 @@ impl Step<'_> {
 }
 
 impl Checks {
-    /// The safety properties of Raft. Adds the step to the history of the group.
+    /// Checks Raft's safety properties, and adds the step to the group's history.
     pub(crate) fn is_safe(
         &mut self,
         step: &Step<'_>,
@@ -49,7 +49,8 @@ impl Checks {
         Ok(())
     }
 
-    /// The rules that clients cannot observe. They assume that every message comes from a correct node.
+    /// Checks the protocol's rules that clients cannot observe. They assume that every message
+    /// comes from a correct node.
     pub(crate) fn follows_the_protocol(
         &self,
         step: &Step<'_>,

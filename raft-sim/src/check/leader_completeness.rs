@@ -28,7 +28,8 @@ impl Checks {
             return Ok(());
         };
 
-        // A leader that has the jump entry reaches the landing by itself.
+        // If the last committed position is the landing of a jump (see `jumps.rs`), the jump entry
+        // is enough: the leader skips to the landing by itself.
         let committed = self.jump_to(committed.id.index).unwrap_or(committed);
         let index = committed.id.index;
         if raft.purged() >= index || raft.link_at(index) == Some(committed) {

@@ -7,7 +7,8 @@ use super::step::Step;
 use super::{CheckResult, Checks, Cores, Nodes, broken};
 
 impl Checks {
-    /// Compares the leases by the clock of each leader, because a paused leader may be the next to run.
+    /// Checks, when a node is elected, that no earlier leader holds a lease by its own clock. That
+    /// includes a paused leader, which may resume at any moment.
     pub(crate) fn no_lease_excludes(
         &self,
         step: &Step<'_>,

@@ -22,6 +22,7 @@ impl Checks {
         self.completed
     }
 
+    /// Checks an acknowledged write. `floor` is the result of `floor()` when the write began.
     pub(crate) fn wrote(&mut self, id: LogId, floor: LogIndex) -> CheckResult {
         if self
             .committed_entry(id.index)
@@ -40,6 +41,7 @@ impl Checks {
         Ok(())
     }
 
+    /// Checks a read that reflects the log through `index`. It must reflect at least `floor`.
     pub(crate) fn read(&mut self, index: LogIndex, floor: LogIndex) -> CheckResult {
         if index < floor {
             let detail = format!("a read is to reflect {floor}, and reflects {index}");

@@ -73,19 +73,22 @@ pub(super) type Cores<'a> = &'a dyn Fn(NodeId) -> Option<&'a Raft>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
+    /// The candidate for which each incarnation of a node has voted in each term.
     votes: BTreeMap<(NodeId, Term, Incarnation), NodeId>,
+    /// The checksum of every entry that any node has appended.
     records: BTreeMap<LogId, u32>,
     /// The committed history: all committed entries and the landings of jumps, in order. A group
     /// that was created from a backup lacks the first indexes.
     committed_log: Vec<ChainLink>,
-    /// Every jump that was appended, with its landing.
+    /// Every jump entry that was appended, with its landing: the position at which the log
+    /// continues after the skipped indexes (see `jumps.rs`).
     jumps: BTreeMap<LogId, ChainLink>,
     /// All memberships that were appended, and the committed ones.
     memberships: BTreeSet<LogId>,
     committed_memberships: Vec<LogId>,
     /// The bootstrap whose entries are committed.
     founding: Option<FoundingId>,
-    /// The recent commit indexes, each with its time.
+    /// The group's recent commit indexes, each with the time at which it was reached.
     progress: VecDeque<(Timestamp, LogIndex)>,
     /// How much the leader of each term has committed.
     committed_in: BTreeMap<Term, LogIndex>,
@@ -97,7 +100,8 @@ pub(super) struct Checks {
     rejected: BTreeSet<u64>,
     /// The greatest index that any client was told.
     completed: LogIndex,
-    /// In the model check: the last committed index when each read began, and when each request for one was first sent.
+    /// In the model check: the commit index when each read began, or when its `ReadIndex` request
+    /// was first sent. The read must reflect at least that index.
     read_floors: BTreeMap<(NodeId, ReadId), LogIndex>,
 }
 

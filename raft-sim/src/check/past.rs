@@ -5,7 +5,8 @@ use super::step::{MessageKind, Step, StepEvent};
 use super::{CheckResult, broken};
 
 impl Step<'_> {
-    /// Pre-votes and their answers are ignored here, because they ask about a term and do not begin it.
+    /// Checks that a message of an earlier term or a different group changes nothing. Pre-votes and
+    /// their replies are exempt, because they ask about a term and do not begin it.
     pub(crate) fn takes_nothing_from_the_past(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
         let sender = match self.moment.took {

@@ -21,7 +21,8 @@ use crate::node::SimNode;
 const STEPS_A_PROBE: u64 = 509;
 
 impl Checks {
-    /// `steps` counts the steps of the run. A bound on staleness is measured by clocks, so it is not checked if they jump.
+    /// Checks the node's read view after a step. `steps` counts the steps of the run. Bounded
+    /// staleness is measured by clocks, so it is not checked if they jump.
     pub(crate) fn publishes_safely(
         &self,
         step: &Step<'_>,
@@ -79,7 +80,8 @@ impl Checks {
     }
 }
 
-/// Checks that a copy of the core immediately answers the most extreme reads that the view allows.
+/// Checks that a clone of the core immediately answers the reads at the limits of the view: its
+/// applied index, the last moment of its lease, and its tightest staleness bound.
 fn core_agrees(step: &Step<'_>) -> CheckResult {
     let view = view_of(step.raft, step.raft.status().applied);
     let (now, reads) = (step.moment.local, || vec![ReadId(u64::MAX)]);
@@ -100,7 +102,8 @@ fn core_agrees(step: &Step<'_>) -> CheckResult {
         raft.step(at, event, &mut effects);
         let is_answered = effects.drain().any(|effect| match effect {
             Effect::ReadReady { index: ready, .. } => ready == index,
-            // The limit on waiting reads does not concern those that never wait.
+            // The limit on waiting reads does not apply to the fast path, so this rejection is no
+            // disagreement.
             Effect::ReadFailed { reason, .. } => reason == Refusal::Overloaded,
             _ => false,
         });

@@ -19,8 +19,10 @@ use super::tally::Tally;
 pub(crate) struct Rounds {
     /// The time at which each round was first sent, by the leader's clock.
     pub(crate) sent: BTreeMap<Round, Timestamp>,
-    /// For each read, the newest round that was sent when it was first requested. `None` if it needs no round.
+    /// For each follower's read, the newest round that had been sent when the request first
+    /// arrived. A later round must confirm the read. `None` if it needs no round.
     pub(crate) asked: BTreeMap<(NodeId, ReadId), Option<Round>>,
+    /// The newest round that each follower has answered.
     answered: Tally<Round>,
     /// The newest round that a quorum has answered, by the membership that was in force then.
     pub(crate) confirmed: Round,
@@ -96,8 +98,8 @@ impl Rounds {
         self.confirmed = answered.unwrap_or(all).max(self.confirmed);
     }
 
-    /// The newest round that a majority has answered, or a majority of each half. `None` if the leader is
-    /// the only voter.
+    /// The newest round that a majority has answered, or a majority of both voter sets of a joint
+    /// membership. `None` if the leader is the only voter.
     pub(crate) fn answered_by_quorum(&self, step: &Step<'_>) -> Option<Round> {
         self.answered_by_quorum_of(&step.raft.membership(), step.node)
     }

@@ -26,8 +26,9 @@ struct Sent {
     /// Whether the follower has accepted entries of this leader. From then on the leader knows where the
     /// logs agree.
     is_agreed: bool,
-    /// Whether the follower has rejected entries since it last accepted some. The leader then probes, and sends the
-    /// entries of a probe again if a different probe is accepted first.
+    /// Whether the follower has rejected entries since it last accepted some. The leader then
+    /// probes for the point where the logs agree, and may rightly send the entries of a probe
+    /// twice.
     is_probed: bool,
     /// The last entry that was sent since the logs agree, other than in a probe.
     through: LogIndex,
@@ -70,8 +71,8 @@ impl SentOnce {
                 let sent = self.of(message.to, message.from, message.term);
                 (sent.is_agreed, sent.is_probed) = (true, false);
             }
-            // The follower reports the last entry that it has. The entries after it may have been on their
-            // way at that moment.
+            // The hint is the follower's last entry. Later entries may be sent again, even if they
+            // were only still in flight.
             Body::AppendRejected { hint, .. } => {
                 let sent = self.of(message.to, message.from, message.term);
                 sent.through = sent.through.min(hint.index);
@@ -88,7 +89,8 @@ impl SentOnce {
         }
     }
 
-    /// A node that is added again may have an empty disk, so its leader forgets what the node had.
+    /// Exempts the links to members that `effects` add. A node that is added again may have an
+    /// empty disk, so its leader forgets what the node had.
     pub(crate) fn meets_members(
         &mut self,
         leader: NodeId,

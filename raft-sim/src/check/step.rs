@@ -33,15 +33,16 @@ pub(crate) struct BeforeStep {
     /// The time of the node's own clock.
     pub(crate) local: Timestamp,
     pub(crate) before: Brief,
+    /// The event that the core received.
     pub(crate) took: StepEvent,
-    /// The leader that it followed.
+    /// The leader that the node followed.
     pub(crate) leader: Option<NodeId>,
     /// On a leader, the replication progress of the message's sender.
     pub(crate) belief: Option<Belief>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) membership_at: LogId,
     pub(crate) election_deadline: Option<Timestamp>,
-    /// The node that it had voted for in this term.
+    /// The candidate for which the node had voted in its term.
     pub(crate) vote: Option<NodeId>,
     /// The last index of the received append.
     pub(crate) covers: Option<LogIndex>,
@@ -49,12 +50,12 @@ pub(crate) struct BeforeStep {
     pub(crate) heard: Option<RoundEvent>,
     /// The incarnation that has sent the message.
     pub(crate) sender: Option<Incarnation>,
-    /// The former incarnation that has ended, as the sender claims.
+    /// An earlier incarnation of the sender, which the message reports as ended.
     pub(crate) claims_over: Option<Incarnation>,
     /// The last index of the received snapshot.
     pub(crate) snapshot: Option<LogIndex>,
     pub(crate) is_message: bool,
-    /// Whether it had stopped applying, to have its state replaced.
+    /// Whether the node had stopped applying entries, to have its diverged state replaced.
     pub(crate) is_healing: bool,
 }
 
@@ -69,7 +70,7 @@ pub(crate) enum StepEvent {
     },
     /// A message of a different group.
     Foreign,
-    /// This follower has received more of a snapshot, or all of it.
+    /// This follower has received more of the leader's snapshot, or all of it.
     Receives(NodeId),
     Unreachable(NodeId),
     /// The snapshot that a follower needs cannot be read.
@@ -92,10 +93,11 @@ pub(crate) enum MessageKind {
         last: LogId,
         transfer: bool,
     },
-    /// A message that only a leader sends to its followers.
+    /// An append, a heartbeat or a snapshot: something that only a leader sends.
     Leads,
-    /// The answer of a follower to its leader.
+    /// A follower's reply to its leader, other than a rejected append.
     Follows,
+    /// A follower rejects the append that follows the index `previous`.
     Rejects {
         previous: LogIndex,
     },
@@ -115,7 +117,8 @@ pub(crate) enum RoundEvent {
 impl BeforeStep {
     pub(crate) fn new(raft: &Raft, group: GroupId, local: Timestamp, event: &Event) -> Self {
         let took = match event {
-            // A snapshot that the node had already purges nothing.
+            // A snapshot that is no newer than the node's last one purges no entries, so the check
+            // of the log's size does not apply.
             Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => {
                 StepEvent::Other
             }

@@ -33,6 +33,8 @@ impl Step<'_> {
         broken("an unreadable snapshot is replaced", detail)
     }
 
+    /// Checks on each timer event that a leader has not outlasted a lost quorum, a stalled disk or
+    /// the loss of its vote.
     pub(crate) fn leads_rightly(&self, watched: &ProcessHistory) -> CheckResult {
         if !self.after.is_leader || self.moment.took != StepEvent::TimePassed {
             return Ok(());
@@ -52,7 +54,8 @@ impl Step<'_> {
         let waits = |since: Timestamp| local.since(since);
         let stalled = watched.writes.front();
         let stalled = stalled.map(|(_, since)| waits(watched.persisted_at.max(*since)));
-        // A node may have been elected just now, by the first write that its disk has completed since.
+        // Give a new leader time to notice the stall: it may have been elected just now, when its
+        // slow disk completed the write of its vote.
         let has_looked = waits(watched.leads_since) > slack;
         let stall_max = stall_timeout(self.config).max(watched.stall_allowance) + slack;
         if has_looked && stalled.is_some_and(|stalled| stalled > stall_max) {

@@ -18,7 +18,8 @@ impl<T: Copy + Default + Ord> Tally<T> {
         *known = value.max(*known);
     }
 
-    /// The greatest value that a majority has reached, or a majority of each half. `leader` counts with `own`.
+    /// The greatest value that a majority has reached, in both voter sets if the membership is
+    /// joint. `leader` counts with the value `own`.
     pub(super) fn of_quorum(&self, membership: &Membership, leader: NodeId, own: T) -> T {
         let value = |voter: &NodeId| {
             if *voter == leader {

@@ -30,6 +30,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Checks that a leader sends `TimeoutNow` only to a node that has stored its whole log.
     pub(crate) fn orders_only_who_has_all(&self, nodes: Nodes<'_>) -> CheckResult {
         for effect in self.effects {
             let Effect::Send(order) = effect else {
@@ -38,7 +39,8 @@ impl Step<'_> {
             let (Body::TimeoutNow, Some(target)) = (&order.body, nodes(order.to)) else {
                 continue;
             };
-            // This leader does not know which entries a later leader has written instead.
+            // A target in a later term is exempt: a later leader may have replaced its entries
+            // without this leader's knowledge.
             let is_later = target.latest_term() > self.after.term;
             let last = self.raft.link_at(self.after.last.index);
             let voter = self.raft.membership().incarnation(order.to);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::time::Timestamp;
 
-/// The time since which something is due.
+/// A running stopwatch: when it was last started, and how many restarts it has had.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Wait {
     since: Timestamp,
@@ -21,8 +21,8 @@ impl Wait {
         Self { since, excuses: 0 }
     }
 
-    /// Returns a new wait from `done` on if the awaited action happened then, during this wait.
-    /// Otherwise returns this wait.
+    /// If the awaited action last happened at `done`, during this wait, returns a fresh wait that
+    /// starts then. Otherwise returns this wait.
     pub(super) fn after(self, done: Timestamp) -> Self {
         if done >= self.since {
             Self::new(done)

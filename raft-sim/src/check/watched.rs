@@ -29,40 +29,46 @@ pub(crate) struct ProcessHistory {
     pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
     /// For a leader, the time of the last answer of each node.
     heard: Tally<Timestamp>,
-    /// The followers whose heartbeats were delegated to the hosts at the last check.
+    /// The followers that were *delegated* at the last check: the hosts' own heartbeats replace the
+    /// group's heartbeats to them.
     delegated: Vec<(NodeId, Incarnation)>,
-    /// The longest time that its host has allowed this leader for overload.
+    /// The most extra time that the host has granted this leader to hear from a quorum, because of
+    /// overload.
     pub(super) allowance: Duration,
-    /// The time at which its term began, which for a leader is the start of its election.
+    /// When the node's term began. For a leader, that is the start of its election.
     term_since: Timestamp,
-    /// The time for which this leader's disk may stall, because its election and all its writes were slow.
+    /// How long this leader's disk may stall, if that exceeds the usual timeout. A disk that was
+    /// slow during the election and in every write since gets more time.
     pub(super) stall_allowance: Duration,
-    /// The time of its last election.
+    /// When the node was last elected.
     pub(super) leads_since: Timestamp,
-    /// The wait for the answers of a quorum, as of the last election or excuse.
+    /// How long the leader has waited for answers from a quorum. An election starts this stopwatch,
+    /// and a pause or a reconfiguration may restart it (see `wait.rs`).
     alone: Wait,
-    /// How long it has led without being a voter, after its last membership change was committed.
+    /// How long the node has led without being a voter, since its last membership change was
+    /// committed.
     pub(super) voteless: Option<Wait>,
+    /// How long the current leadership transfer has lasted.
     pub(super) transferring: Option<Wait>,
     /// The time at which the disk has last finished a write.
     pub(crate) persisted_at: Timestamp,
-    /// The writes that are not durable.
+    /// The writes that are not durable yet, each with the time at which the core issued it.
     pub(crate) writes: VecDeque<(Sequence, Timestamp)>,
-    /// The last entry through which this leader's appends and snapshots have shown that both logs are
-    /// equal.
+    /// The index through which the current leader's appends and snapshots have shown that this
+    /// follower's log matches the leader's.
     pub(crate) verified: LogIndex,
     /// The last entry that the state machine was given.
     pub(crate) fed: LogIndex,
     pub(super) rounds: Rounds,
-    /// Until when it must not vote, because a leader may hold a lease on a promise of its previous
-    /// process.
+    /// The node must not vote before this time, because a leader may still hold a lease that the
+    /// node acknowledged before its restart.
     pub(crate) silent_until: Option<Timestamp>,
     pub(crate) last_step: Timestamp,
     /// The time of the last step that proves that the node was not paused.
     pub(crate) last_sign: Timestamp,
-    /// What was in use when its limits last changed.
+    /// What the leader had in use when its settings last changed.
     pub(crate) in_use: InUse,
-    /// The size of the largest command, or part of a backup, that it has written.
+    /// The size of the largest command or backup chunk that the node has written to its log.
     pub(super) proposal_bytes_max: usize,
 }
 
@@ -79,7 +85,7 @@ pub(crate) struct InUse {
 impl ProcessHistory {
     /// A process that starts `now`.
     pub(crate) fn new(node: &SimNode, raft: &Raft, now: Timestamp) -> Self {
-        // A sole voter is exempt: no other node can have held a lease on its promise.
+        // A sole voter may vote at once, because no other node can have held a lease.
         let membership = raft.membership();
         let is_sole_voter = membership.voters().iter().eq([&node.id]) && !membership.is_joint();
         let may_have_promised = node.config.lease_reads && !is_sole_voter;
@@ -159,7 +165,8 @@ impl ProcessHistory {
             return;
         }
 
-        // An idle leader sends a heartbeat every 2.5 intervals.
+        // An idle leader sends a heartbeat every 2.5 intervals, so a longer gap between steps means
+        // that it was paused.
         let was_paused = proves_running(step)
             && local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
         let has_changed = step.raft.membership_at() != moment.membership_at;
@@ -296,7 +303,8 @@ impl InUse {
     }
 }
 
-/// A request may reach a paused node, so it does not prove that the node is running.
+/// Whether this step proves that the node is not paused. A request does not, because the simulator
+/// may give one to a paused node.
 fn proves_running(step: &Step<'_>) -> bool {
     !matches!(step.moment.took, StepEvent::Other | StepEvent::OwnSnapshot)
 }
