@@ -38,7 +38,8 @@ impl Cluster {
         moved.map(|(id, _)| *id).collect()
     }
 
-    /// Whether the replica of `from` reaches `to`, if it runs.
+    /// Whether the replica on `from` knows the current address of `to`. Also true if that replica
+    /// is not running.
     pub(crate) fn finds(&self, from: NodeId, to: NodeId) -> bool {
         let replica = self.replica(from);
         replica.is_none_or(|replica| replica.with_peer(to, |peer| self.finds_peer(from, peer)))
@@ -75,7 +76,8 @@ impl Cluster {
             return Ok(());
         }
         let is_for_one_group = self.is_lone(node);
-        // A host refuses a lone node's connection until the replica runs, and the node dials again.
+        // A host refuses a lone node's connection until its own replica of the group runs. The lone
+        // node then dials again.
         if is_for_one_group && self.focused(FIRST_GROUP, |cluster| cluster.is_down(to)) {
             return Ok(());
         }

@@ -55,7 +55,8 @@ impl Cluster {
         self.schedule_at(at, work);
     }
 
-    /// Within a turn, runs the next job that the event loop does itself, if there is one.
+    /// Runs the next job that the event loop does itself instead of queuing it for the thread, if
+    /// there is one. Called during a turn of that loop.
     pub(super) fn work_in_place(&mut self, id: NodeId) -> Result<Worked, Broken> {
         let Some(node) = self
             .group
@@ -76,8 +77,8 @@ impl Cluster {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
-        // Batch only for the simulator's own machine. A user's machine is checked after each job,
-        // and so is one that may halt.
+        // Batch jobs only for the simulator's own machine. A user's machine is checked after each
+        // job, and so is one that may stop to wait for an upgrade.
         let takes_all = node.own_machine.is_some()
             && !node.waits_for_upgrades
             && !self.machine_paces.contains_key(&id)
@@ -126,7 +127,9 @@ impl Cluster {
             .get_mut(&id)
             .filter(|node| node.is_outdated())
         {
-            // The applier's position may be ahead of what it reports.
+            // The machine has stopped to wait for an upgrade, and the applier's position may be
+            // ahead of what it reports. So advance the simulator's record by the reported entries
+            // only.
             applied.iter().for_each(|entry| node.machine.apply(entry));
         }
 
@@ -146,7 +149,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the applier, and checks that it has told the state machine the membership in force.
+    /// Runs the jobs through the product's applier, and checks that the state machine was told the
+    /// current membership.
     fn perform(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(None);

@@ -14,7 +14,8 @@ use raft_core::state_machine::StateMachine;
 use super::Cluster;
 use crate::check::{Broken, CheckResult};
 
-/// The result of a step, in the order of its effects.
+/// An effect of the core, or an output that the replica made of one. They are collected in order,
+/// and handled after the replica's turn.
 enum Consequence {
     Effect(Effect),
     Output(Output),

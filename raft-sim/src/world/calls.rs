@@ -84,7 +84,8 @@ impl Cluster {
         self.turn(leader, |replica| replica.transfer_leadership(to, reply))
     }
 
-    /// The number of a new call. `None` if the node is down or paused.
+    /// Records a new request for the check that each is answered, and returns its number and the
+    /// node. `None` if the node is down, paused or about to fail.
     fn begin_call(&mut self, id: NodeId, asked: fn(u64) -> Asked) -> Option<(u64, &mut SimNode)> {
         if !self.is_up(id) || self.is_about_to_fail(id) {
             return None;
@@ -95,7 +96,8 @@ impl Cluster {
         Some((self.calls, node))
     }
 
-    /// Whether the next turn stops all replicas before they get a request. The real event loop then rejects the request itself.
+    /// Whether a failure report is waiting, which stops all replicas in the next turn before they
+    /// would see a request. The real event loop rejects such a request itself.
     pub(super) fn is_about_to_fail(&self, id: NodeId) -> bool {
         let is_failure = |input: &Input| matches!(input, Input::Report(Report::Failed(_)));
         self.process(id)

@@ -10,12 +10,13 @@ use raft_core::node::NodeEvent;
 use super::{Cluster, Rigor};
 use crate::check::CheckResult;
 
-/// The rate of copies that fail although the disk has room.
+/// How many copies in a million fail although the disk has room.
 const COPY_FAILURE: u64 = 150_000;
 
 impl Cluster {
     pub(super) fn digest(&mut self, id: NodeId, job: DigestJob) {
-        // A host pauses for hundreds of times as long as a digest has taken, so most are short.
+        // After a digest, a host waits hundreds of times as long as the digest took. So keep most
+        // digests short.
         let after = match self.hosting.has_programs || self.strikes(250_000) {
             true => self.random_delay(3),
             false => self.latency(),

@@ -15,8 +15,9 @@ use crate::rng::{self, Chance};
 pub(crate) struct Streams {
     pub(crate) chance: Chance,
     pub(crate) open: BTreeMap<u64, Stream>,
+    /// The number of streams so far, which is also the key of the newest in `open`.
     pub(crate) begun: u64,
-    /// How many times longer than a message each part takes while there are faults.
+    /// The factor by which each stage of a stream is slower than a message, while there are faults.
     pub(crate) pace: u32,
 }
 
@@ -37,25 +38,25 @@ pub(crate) type StreamEnd = Result<Arrival, String>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Arrival {
     Stored,
-    /// It has committed everything in the snapshot.
+    /// The receiver has already committed everything in the snapshot.
     Unneeded,
 }
 
-/// One connection.
+/// One snapshot transfer, on its own connection.
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) from: NodeId,
-    /// The process of the sender.
+    /// The start number of the sender's replica. The stream breaks if that replica restarts.
     pub(crate) process: u64,
     pub(crate) to: NodeId,
-    /// The process of the receiver, after it has answered.
+    /// The start number of the receiver's replica. `None` until it has accepted the offer.
     pub(crate) to_process: Option<u64>,
     pub(crate) term: Term,
     pub(crate) meta: SnapshotMeta,
-    /// The state in the snapshot, without its bytes.
+    /// The simulator's record of the snapshot, against which the received bytes are checked.
     pub(crate) machine: Machine,
     pub(crate) outbound: Option<OutboundSnapshot>,
-    /// The size of its parts. `None` if it is random.
+    /// The size of each part. `None` for a random size.
     pub(crate) part_bytes: Option<u32>,
     pub(crate) parts: Option<SnapshotParts>,
     pub(crate) incoming: Option<IncomingSnapshot>,

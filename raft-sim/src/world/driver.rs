@@ -36,13 +36,15 @@ impl ServerDriver {
         }
     }
 
-    /// Works on a group, and keeps the first violation for the end of the turn.
+    /// Runs `work` with `group` in focus (see `focus.rs`). The `Driver` methods cannot fail, so the
+    /// first violation is kept until the end of the turn.
     fn check<T: Default>(
         &mut self,
         group: GroupId,
         work: impl FnOnce(&mut Cluster, NodeId) -> Result<T, Broken>,
     ) -> T {
-        // The next call is probably for the same group.
+        // Leave the group in focus afterwards, because the next call is probably for the same
+        // group.
         self.cluster.focus(group);
         let done = self.cluster.within(group, |cluster| work(cluster, self.id));
         done.unwrap_or_else(|violation| {
@@ -102,7 +104,7 @@ impl Driver for ServerDriver {
             Output::Send(message) => {
                 replica.with_peer(message.to, |to| self.send_message(to, message));
             }
-            // The job may have to be done within this turn.
+            // Not deferred, because the event loop may run the job itself within this turn.
             Output::Apply(job) => {
                 self.cluster.focus(*group);
                 self.cluster.give_to_machine(self.id, job);
@@ -213,7 +215,7 @@ impl Driver for ServerDriver {
             | HostEvent::LeadershipChanged { group, .. }
             | HostEvent::Stopped { group, .. }
             | HostEvent::Failed { group, .. } => *group,
-            // It only describes the next event.
+            // `Erased` only gives details of the `Deleted` event that follows it.
             HostEvent::Erased { .. } => return,
             _ => self.cluster.group.id,
         };

@@ -68,7 +68,7 @@ impl Cluster {
         }
     }
 
-    /// Executes an event that a replica has caused since this start.
+    /// Handles an event of the running replica on `id`. `process` is that replica's start number.
     fn own(&mut self, id: NodeId, process: u64, own: ReplicaEvent) -> CheckResult {
         match own {
             ReplicaEvent::Work => self.work(id),
@@ -134,6 +134,7 @@ impl Cluster {
         }
     }
 
+    /// Delivers a whole snapshot in one piece, as a late duplicate of a transfer.
     fn snapshot_arrives(
         &mut self,
         way: Route,
@@ -142,7 +143,8 @@ impl Cluster {
     ) -> CheckResult {
         let Route { from, process, to } = way;
         self.cover_if(self.is_down(to), Situation::SnapshotToTheDead);
-        // This copy does not pass the inbox of a host, which compares the bootstrap ids.
+        // This duplicate bypasses the host's inbox, so repeat the inbox's check that both sides
+        // come from the same bootstrap.
         let own = self.raft(to).and_then(|raft| raft.membership().founding());
         let is_admitted =
             self.is_lone(to) || (own.is_some() && own == meta.header.membership.founding());
@@ -199,7 +201,8 @@ impl Cluster {
         self.schedule_at(until, Happening::Resume(victim));
     }
 
-    /// A pause has ended, or the process has. Executes the delayed events in order.
+    /// Reschedules the events that were held for a paused server, in order, once its pause or its
+    /// process has ended.
     pub(crate) fn release_held(&mut self, id: NodeId) {
         if self.is_paused(id) {
             return;

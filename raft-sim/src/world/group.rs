@@ -28,7 +28,8 @@ pub(crate) struct Group {
     pub(crate) clients: Clients,
     pub(crate) checks: Checks,
     pub(crate) rigor: Rigor,
-    /// What the nodes whose old disks were put back have promised, and no longer know.
+    /// For each node whose disk was replaced by an earlier image: the term and the log that it has
+    /// forgotten (see `old_disks.rs`).
     pub(super) forgotten: BTreeMap<NodeId, Forgotten>,
     /// The checkers' information about the latest start of each replica.
     pub(crate) watched: BTreeMap<NodeId, ProcessHistory>,
@@ -36,13 +37,14 @@ pub(crate) struct Group {
     pub(crate) appended: Appended,
     /// The checker of the times in entries.
     pub(crate) group_time: GroupTime,
-    /// The entries that leaders have sent over links without losses.
+    /// The checker that a leader sends each entry only once over a link without losses.
     pub(crate) sent_once: SentOnce,
-    /// The checker of comparisons and healings.
+    /// The checker of digest comparisons, and of the healing of diverged replicas.
     pub(crate) healings: Healings,
     /// The commands that all replicas together have written to their logs.
     pub(crate) commands_written: usize,
-    /// Whether no replica can keep a copy of its state, so that none is healed.
+    /// Whether every attempt to save a copy of a diverged state fails, so that no replica can be
+    /// healed.
     pub(crate) copies_fail: bool,
     /// The leader that began the last change of the membership.
     pub(crate) changed_by: Option<NodeId>,
@@ -50,7 +52,7 @@ pub(crate) struct Group {
     pub(crate) futures: Futures,
     /// A user's state machines, or machines with sessions. `None` for the simulator's own machines.
     pub(crate) user_machines: Option<Box<dyn UserMachines>>,
-    /// After the last fault, the nodes that have no reason to campaign.
+    /// The nodes that must not campaign any more, because the faults have ended.
     pub(crate) calm: BTreeSet<NodeId>,
 }
 
@@ -64,9 +66,11 @@ pub(super) struct Forgotten {
 /// The checks that apply. Each level adds to those before it, and assumes more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rigor {
-    /// An operator has given the group several histories, so no entry, vote or state is compared with a different one.
+    /// An operator's mistake has forked the group's history, so entries, votes and states are not
+    /// compared between nodes.
     Forked,
-    /// The promises of each node, which hold even if messages and disks lie.
+    /// The rules that each node must keep by itself, even if messages are forged and disks lose
+    /// data.
     Node,
     /// The safety properties of the group.
     Safety,
@@ -79,11 +83,12 @@ pub(crate) enum Rigor {
 /// The state of a request to destroy a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DestroyState {
-    /// The request need not reach every member, because the membership was not settled.
+    /// The request may never reach some members, for example because the membership was changing or
+    /// the asked host crashed.
     Unsure,
-    /// This member was asked. A crash may still undo that.
+    /// The request was made at this member's host. A crash may still lose it.
     Asked(NodeId),
-    /// A member has stored its tombstone, so every member must find out.
+    /// A member has stored its tombstone, so every member must eventually delete its replica.
     Sure,
 }
 
@@ -176,7 +181,7 @@ fn prioritised(mut membership: Membership, seed: u64) -> Membership {
     let nodes: Vec<NodeId> = membership.members().keys().copied().collect();
     for node in nodes {
         let priority = Priority::new(u8::try_from(50 * chance.below(4)).unwrap_or(0));
-        // The node is a member.
+        // This cannot fail, because the node is a member.
         membership = membership
             .clone()
             .with_priority(node, priority)

@@ -1,6 +1,6 @@
-//! Connects the product's `Node` handles to their replicas, in the runs that have programs. No
-//! async runtime does that here, so a handle's requests are passed on in an explicit turn, and
-//! thread work is scheduled on the timeline.
+//! Connects the product's `Node` handles to their replicas, in the runs that simulate application
+//! tasks such as subscriptions (see `programs`). No async runtime does that here, so a handle's
+//! requests are passed on in an explicit turn, and thread work is scheduled on the timeline.
 
 use std::iter;
 use std::time::Duration;
@@ -14,12 +14,13 @@ use crate::check::CheckResult;
 use crate::node::SimNode;
 
 impl Cluster {
-    /// `None` unless the replica runs.
+    /// The product's handle to the replica on `id`. `None` unless the replica runs.
     pub(crate) fn handle(&self, id: NodeId) -> Option<Node> {
         Some(self.group.nodes.get(&id)?.handle.as_ref()?.node().clone())
     }
 
-    /// Makes a turn with the requests of a node's handles. Without any, the replica gets no turn.
+    /// Passes the waiting requests of a node's handles to its replica, in one turn of the event
+    /// loop. Does nothing if there are none.
     pub(crate) fn pass_requests_on(&mut self, id: NodeId) -> CheckResult {
         let Some(node) = self.group.nodes.get(&id) else {
             return Ok(());

@@ -10,7 +10,8 @@ use super::{Cluster, Failure, Fault, Happening, Occasion, Work};
 use crate::check::{Broken, CheckResult};
 use crate::rng::TICK;
 
-/// The rate at which the faults turn to a different group, for each millisecond, in a million.
+/// The chance per millisecond, in a million, that the faults switch to a randomly chosen target
+/// group.
 const TARGET_CHANGES: u64 = 1_500;
 
 impl Cluster {
@@ -40,12 +41,14 @@ impl Cluster {
         self.faults_go_on() && self.chance.happens(rate)
     }
 
+    /// Tells every fault of this moment, so that it may strike.
     pub(crate) fn announce(&mut self, occasion: Occasion<'_>) -> CheckResult {
         self.faults()
             .iter()
             .try_for_each(|fault| fault.react(self, occasion))
     }
 
+    /// Whether any fault makes this work fail.
     pub(super) fn is_prevented(&mut self, work: Work<'_>) -> Result<bool, Broken> {
         self.any_fault(|fault, cluster| fault.prevents(cluster, work))
     }

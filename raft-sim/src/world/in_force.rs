@@ -41,7 +41,8 @@ impl Appended {
         self.that_may_count_from(checks.committed(), checks)
     }
 
-    /// The same for a node whose log is cut back to `last`, and which then passes through all later memberships again.
+    /// As `that_may_count`, for a node whose log is cut back to `last`, and which then passes
+    /// through all later memberships again.
     pub(crate) fn that_may_count_from(
         &self,
         last: LogIndex,

@@ -105,7 +105,8 @@ impl Cluster {
             return Ok(());
         }
 
-        // Nodes that have missed a recovery may continue by themselves.
+        // Nodes that have missed a forced recovery may continue as a separate group, so compare
+        // only with nodes of the same recovery epoch.
         let peers: Nodes<'_> = &|id| nodes(id).filter(|other| other.epoch == node.epoch);
         group
             .checks
@@ -139,7 +140,7 @@ impl Cluster {
             self.note_contacts(id, replica.raft(), local);
         }
         self.follow_snapshot(id, replica);
-        // A healing begins and ends between two steps.
+        // Refresh the horizon here too, because healing changes it between two steps of the core.
         if let Some(node) = self.group.nodes.get_mut(&id) {
             node.snapshot_horizon = replica.raft().snapshot_horizon();
         }
@@ -155,7 +156,7 @@ impl Cluster {
     }
 
     fn note_contacts(&mut self, id: NodeId, raft: &Raft, local: Timestamp) {
-        // A scenario may play the host.
+        // A lone node has no host to report contacts, unless a scenario test acts as one.
         if self.is_lone(id) && self.scheduler.is_none() {
             return;
         }
@@ -167,7 +168,8 @@ impl Cluster {
         }
     }
 
-    /// Whether links are connections, on which no entry needs to be sent twice.
+    /// Whether links deliver in order with a limited bandwidth (see `lanes.rs`). Only then must a
+    /// leader send each entry just once.
     fn has_lanes(&self) -> bool {
         self.plan.bandwidth.entries.is_some()
     }

@@ -19,15 +19,17 @@ type Lane = (NodeId, NodeId, bool);
 /// The lanes of all links with a bandwidth.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lanes {
+    /// When each lane has finished sending its queued bytes.
     busy_until: BTreeMap<Lane, Timestamp>,
+    /// The arrival time of each lane's last message, which no later message overtakes.
     newest: BTreeMap<Lane, Timestamp>,
     /// The bytes that were sent on all lanes, except on those for control messages.
     bytes: u64,
 }
 
 impl Lanes {
-    /// The arrival time of a message that is sent `now` and takes `delay` after it has left. `bulk` is its size,
-    /// unless it is a control message.
+    /// The time from `now` until a message arrives. It waits for its lane, is transmitted, and then
+    /// travels for `delay`. `bulk` is its size, or `None` for a control message.
     pub(crate) fn travel(
         &mut self,
         bandwidth: &Bandwidth,

@@ -1,9 +1,9 @@
 //! Stores, receives and opens a replica's snapshots with the code of the product's snapshot thread.
 //!
 //! A state machine with a large state on disk does not write all of it into each snapshot. It may
-//! return a *placeholder*, which only allows purging the log, or a *checkpoint*, which refers to
-//! files. This file runs those paths, and checks that what is sent or backed up has the right
-//! bytes.
+//! return a *placeholder*, which records only its position so that the log may be purged; or it may
+//! return a *checkpoint*, which refers to files. This file runs those paths, and checks that what
+//! is sent or backed up has the right bytes.
 
 use std::io::{self, Cursor, Read};
 use std::sync::atomic::AtomicBool;
@@ -32,7 +32,7 @@ pub(super) enum Newest {
 }
 
 impl Cluster {
-    /// Stores the view that the node's state machine has frozen.
+    /// Writes the snapshot that the node's state machine has frozen to the snapshot store.
     pub(super) fn store_view(&mut self, id: NodeId) -> CheckResult {
         self.announce(Occasion::Storing(id))?;
         let Some(frozen) = self
@@ -54,7 +54,7 @@ impl Cluster {
 
         let mut corruption = None;
         let taken = self.store(id, |node| {
-            // Asked first, because the new snapshot replaces the corrupt one.
+            // Ask before storing, because the new snapshot replaces the corrupt one.
             let is_explained = node.may_be_corrupt();
             let corrupt = |detail| corruption = (!is_explained).then_some(detail);
             node.on_snapshots(|snapshots| keeper(snapshots).take(frozen, corrupt))
@@ -88,7 +88,8 @@ impl Cluster {
         let completed = self.store(to, |node| {
             let incoming = incoming?;
             let completed = node.on_snapshots(|_| internal::sim::complete(incoming))?;
-            // The bytes of a checkpoint are in the directory instead.
+            // A checkpoint leaves no bytes here, because its files are in the state machine's
+            // directory.
             if let Some(bytes) = node.parts.take_finished() {
                 let (meta, machine) = Machine::saved(stream.meta.header.clone(), bytes);
                 node.disk.keep_snapshot(meta, machine);
@@ -112,7 +113,8 @@ impl Cluster {
         Ok(Some(meta.id()))
     }
 
-    /// Does work that stores a snapshot. `None` if the node crashes meanwhile.
+    /// Runs `work`, which stores a snapshot, and then lets a fault crash the node if its machine is
+    /// on disk. `None` if the node has crashed.
     fn store<T>(
         &mut self,
         id: NodeId,
@@ -130,7 +132,7 @@ impl Cluster {
         Ok(done.filter(|_| !self.is_down(id)))
     }
 
-    /// Opens the newest snapshot of any node, if it contains the entry at `reaches`.
+    /// Opens the node's newest snapshot for sending, if it contains the entry at `reaches`.
     pub(super) fn open_newest(&mut self, id: NodeId, reaches: LogIndex) -> Result<Newest, Broken> {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(Newest::Unreadable);
@@ -160,8 +162,8 @@ impl Cluster {
         }))
     }
 
-    /// Lets the receiver skip the files that it has already. The sender may have sent more of them
-    /// by the time it learns that.
+    /// Lets the receiver skip the checkpoint files that it has already. The sender follows only
+    /// half of the time, because a real one may send more parts before it learns of the skip.
     pub(super) fn skip_held(&mut self, stream: &mut Stream, part: &SnapshotPart) -> io::Result<()> {
         let (Some(incoming), Some(parts)) = (&mut stream.incoming, &mut stream.parts) else {
             return Ok(());
@@ -177,8 +179,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it. A newer
-    /// one may have replaced it already. Then the caller reads that, like `Node::create_backup`.
+    /// Reads and checks a requested snapshot as a backup, if the state machine is on disk. The
+    /// snapshot ends with `last`. If a newer one has replaced it already, this reads the newer one,
+    /// as `Node::create_backup` does.
     pub(super) fn back_up(&mut self, id: NodeId, mut last: LogId) -> CheckResult {
         if self.directories().is_none() {
             return Ok(());
@@ -204,7 +207,8 @@ impl Cluster {
         self.announce(Occasion::BackupTaken(&bytes))
     }
 
-    /// Counts a start with a purged log that only the state machine's directory can continue.
+    /// Counts, for the coverage report, a start at which no whole snapshot covers the purged log,
+    /// so that the node depends on its state machine's own files.
     pub(super) fn observe_base(&mut self, id: NodeId) {
         let Some(node) = self
             .group
@@ -224,7 +228,8 @@ impl Cluster {
         }
     }
 
-    /// Whether the node is within a restore whose beginning is no longer in its log.
+    /// Whether the node is collecting the chunks of a backup from its log, and the entry that began
+    /// that restore has been purged.
     fn is_within_purged_restore(&self, id: NodeId) -> bool {
         self.group.nodes.get(&id).is_some_and(|node| {
             let queued = node.disk.unsynced().iter().flat_map(|write| &write.append);
@@ -236,7 +241,8 @@ impl Cluster {
         })
     }
 
-    /// The whole stream of a snapshot. `None` in a scenario, or if a fault has corrupted the snapshot.
+    /// Reads all bytes of the snapshot that ends with `last`. `None` in a scenario test, or if a
+    /// fault has corrupted the snapshot.
     fn read_snapshot(
         &mut self,
         id: NodeId,
@@ -260,7 +266,8 @@ impl Cluster {
         }
     }
 
-    /// Only a fault may make a snapshot unreadable. A machine does so if it changes the files of a checkpoint.
+    /// Reports an unreadable snapshot as a violation, unless a fault may have corrupted the disk. A
+    /// state machine that modifies a checkpoint's files causes this violation.
     fn explain_unreadable(&self, id: NodeId, detail: &str) -> CheckResult {
         match self
             .group
@@ -276,7 +283,8 @@ impl Cluster {
         }
     }
 
-    /// Whether the store has only a stub of this whole snapshot.
+    /// Whether the snapshot is a checkpoint: the store has only a stub, whose size differs from
+    /// that of the `whole` stream.
     fn is_checkpoint(&self, id: NodeId, whole: &SnapshotMeta) -> bool {
         let stored = self
             .group

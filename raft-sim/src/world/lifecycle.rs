@@ -27,7 +27,8 @@ use crate::node::partial_snapshot::INBOX_BYTES;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 
-/// The state machines of a host, for one job. A user's function need not be `Send`, so the machine is opened before.
+/// The `StateMachines` factory for one lifecycle job of a host. A user's constructor need not be
+/// `Send`, so the machine is created beforehand and only handed out here.
 struct Machines {
     opened: Mutex<Option<Box<dyn StateMachine>>>,
     fails: bool,
@@ -261,7 +262,8 @@ impl Cluster {
             && !is_given_up;
         match reason {
             StopReason::Shutdown => Ok(()),
-            // A run with mistakes has its own check of deletions.
+            // Below `Rigor::Run` the operator makes mistakes, and `run/mistakes` checks deletions
+            // instead.
             StopReason::Deleted if !is_needed || self.group.rigor < Rigor::Run => Ok(()),
             StopReason::Fault(_) if self.group.rigor == Rigor::Forked => Ok(()),
             StopReason::Panicked { message, .. } => broken("no panic", message.clone()),
@@ -275,7 +277,8 @@ impl Cluster {
 
     fn judge_failure(&mut self, id: NodeId, error: &GroupError) -> CheckResult {
         match error {
-            // A start is checked when its job is done, and the others follow from a state machine that fails.
+            // `do_lifecycle_job` has checked a failed start already. The other two errors follow
+            // from a simulated failure of the state machine.
             GroupError::NotStarted { .. }
             | GroupError::NotDeleted { .. }
             | GroupError::NotSetAside { .. } => {}

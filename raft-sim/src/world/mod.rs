@@ -107,7 +107,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Box<Network>,
     /// The events that have arrived at paused servers.
     pub(crate) held: BTreeMap<NodeId, Vec<(GroupId, Happening)>>,
-    /// The work that turns have left, in order.
+    /// The work that was deferred until the end of a turn, in order.
     deferred: VecDeque<Deferred>,
     /// The faults, in the order in which they are consulted.
     faults: Rc<[Rc<dyn Fault>]>,
@@ -116,7 +116,7 @@ pub(crate) struct Cluster {
     /// The servers whose state machines are slow.
     pub(crate) machine_paces: BTreeMap<NodeId, MachinePace>,
     pub(crate) chance: Chance,
-    /// The random numbers of requests for snapshots.
+    /// The random numbers that identify snapshot requests.
     pub(crate) asks: Chance,
     pub(crate) report: Box<Report>,
     /// The snapshots that are being sent.
@@ -157,6 +157,7 @@ struct Deferred {
 enum Task {
     Send {
         message: Message,
+        /// Whether the sender knows the receiver's current address.
         is_found: bool,
     },
     Heartbeat {
@@ -173,7 +174,7 @@ enum Task {
     /// A replica has started.
     Begin,
     HearAnswers,
-    /// A state machine has failed on the event loop.
+    /// A state machine has failed while the event loop itself applied entries.
     Fail(Box<StopReason>),
     /// A replica has stopped.
     Release,
@@ -229,7 +230,7 @@ pub(crate) enum Occasion<'a> {
     /// The state machine of the node is about to be opened.
     Starting(NodeId),
     Started(NodeId),
-    /// The node continues after a pause, and has not yet received the events that it has missed.
+    /// The node resumes after a pause, and has not yet received the events that were held for it.
     Resumed(NodeId),
     /// The node has voted, won an election or begun an fsync: something that it must not forget.
     Promised(NodeId),
@@ -251,11 +252,12 @@ pub(crate) enum Occasion<'a> {
     Working(NodeId, &'a [Entry]),
     /// A node is about to store a snapshot that it has taken.
     Storing(NodeId),
-    /// A node with a directory has stored a snapshot, and has not told its core. Its disk had this image before.
+    /// A node whose state machine is on disk has stored a snapshot, and has not told its core yet.
+    /// The image is its disk before that.
     Stored(NodeId, &'a Image),
-    /// A node with a directory has given these bytes to a caller that has asked for a snapshot.
+    /// A caller has read these bytes as a backup, from a node whose state machine is on disk.
     BackupTaken(&'a Bytes),
-    /// A backup has become the node's state.
+    /// The node's state machine has replaced its state with a backup that came through the log.
     RestoredBackup(NodeId, &'a SnapshotMeta),
     /// A host has an event for its listeners.
     Published(NodeId, &'a HostEvent),
@@ -291,7 +293,8 @@ pub(crate) struct MachinePace {
 /// A failure of a node, which only a [`Fault`] may cause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Failure<'a> {
-    /// The disk belongs to a different node, or is below its watermark.
+    /// The disk belongs to a different node, or is an outdated copy: its fsync count is below the
+    /// watermark.
     WrongDisk(&'a CorruptionError),
     CorruptAtStart(&'a CorruptionError),
 
@@ -318,7 +321,7 @@ pub(crate) enum Happening {
     ReplicaEvent(NodeId, u64, ReplicaEvent),
     /// A copy of a whole snapshot arrives much later.
     SnapshotArrives(Route, Term, Box<(SnapshotMeta, Machine)>),
-    /// A snapshot continues on its way.
+    /// The snapshot transfer with this number reaches its next stage.
     Stream(u64, Stage),
     Restart(NodeId),
     /// A pause may have ended.
@@ -335,14 +338,17 @@ pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> CheckResult>;
 /// An event that concerns a whole process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ProcessEvent {
+    /// The planned turn of the event loop is due.
     Turn,
+    /// The fsync of the log thread ends.
     Synced,
+    /// The connection to this server has closed.
     PeerLost(NodeId),
     /// The disk, which was nearly full, has room again.
     DiskHasRoom,
-    /// The job with this number is done.
+    /// The job with this number, which starts or deletes a replica, runs now.
     LifecycleJob(u64),
-    /// The threads have dropped the parts of a replica.
+    /// The worker threads have dropped the stores and the state machine of a stopped replica.
     Released(ReplicaKey),
 }
 
@@ -350,9 +356,9 @@ pub(crate) enum ProcessEvent {
 pub(crate) enum ReplicaEvent {
     /// The state machine does its next jobs.
     Work,
-    /// The node of a scenario stores its snapshot.
+    /// In a scenario test, the node stores this snapshot of its own state.
     SnapshotWritten(Box<(SnapshotMeta, Machine)>),
-    /// Any other node stores its frozen view.
+    /// In a simulated run, the node writes the snapshot that its state machine has frozen.
     StoreView,
     /// Entries are read from the disk now, and the node gets them after this time.
     Fetch(Fetch, Duration),
@@ -362,9 +368,10 @@ pub(crate) enum ReplicaEvent {
     SnapshotProgressed(NodeId, Term, u64),
     /// The result of sending a snapshot to this node.
     SnapshotOutcome(NodeId, Term, Result<LogId, LogId>),
-    /// The snapshot that was to be sent is a placeholder.
+    /// The snapshot that was to be sent is a placeholder without data (see `large_state.rs`), so
+    /// the state machine must produce a whole one.
     StateWanted(Delivery),
-    /// There is no readable snapshot for this node.
+    /// There is no readable snapshot to send to this node.
     SnapshotUnreadable(NodeId, Term),
 }
 
@@ -503,8 +510,8 @@ impl Cluster {
         }
     }
 
-    /// Drops the messages and snapshots that are on their way, as the handshake does with those of a different
-    /// epoch or cluster.
+    /// Drops the messages and snapshots in flight before a disaster recovery, as the real handshake
+    /// rejects connections of a different recovery epoch or cluster.
     pub(crate) fn fence(&mut self) -> CheckResult {
         let travels = |(_, happening): &(GroupId, Happening)| {
             matches!(
@@ -516,7 +523,8 @@ impl Cluster {
             )
         };
         self.timeline.cancel(travels);
-        // A node can be paused while it is down, and then no crash has released these.
+        // Held events need the same filter. A node can be paused while it is down, and then no
+        // crash has released them.
         for held in self.held.values_mut() {
             held.retain(|happening| !travels(happening));
         }

@@ -31,7 +31,7 @@ pub(crate) struct Network {
     cut: BTreeSet<(NodeId, NodeId)>,
     /// The nodes that were cut off by a targeted fault.
     victims: BTreeSet<NodeId>,
-    /// The unstable links, and whether they are broken now.
+    /// The unstable links. `is_flapped` tells whether they are broken now.
     flapping: BTreeSet<(NodeId, NodeId)>,
     is_flapped: bool,
     pub(crate) lanes: Lanes,

@@ -130,7 +130,8 @@ impl Cluster {
         }
     }
 
-    /// Counts the reads that a leader confirms without a round, and the circumstances in which that could be wrong.
+    /// Counts the reads that a leader confirms without a heartbeat round, and the circumstances in
+    /// which that shortcut is risky.
     fn observe_read_request(
         &mut self,
         id: NodeId,
@@ -203,7 +204,7 @@ impl Cluster {
         let mut nodes = self.group.nodes.keys();
         let has_rival = nodes.any(|other| *other != id && self.leads(*other));
         self.cover_if(has_rival, Situation::TwoLeaders);
-        // The last entry is the new leader's own.
+        // Skip the last entry, which the new leader has just appended itself.
         let has_heritage = after.last.index.previous() > after.committed;
         self.cover_if(has_heritage, Situation::ElectedWithInheritance);
         self.cover_if(after.is_joint, Situation::ElectedInJoint);
@@ -361,8 +362,8 @@ impl Cluster {
         self.cover_if(is_cut_off, Situation::LeaderCutOff);
     }
 
-    /// A node has restarted. Records whether its leader may not have noticed the crash, and whether its
-    /// last write replaced a tail.
+    /// Counts the situation in which a node crashed while it replaced the tail of its log, and has
+    /// restarted within a heartbeat interval, so that its leader may not have noticed.
     pub(crate) fn observe_return(&mut self, id: NodeId) {
         let now = self.now;
         let is_quick = self.group.nodes.get_mut(&id).is_some_and(|node| {
@@ -372,8 +373,8 @@ impl Cluster {
         self.cover_if(is_quick, Situation::BackWithReplacedTail);
     }
 
-    /// A node is elected. Records whether it has led before within one sync of another node's disk, and
-    /// whether a write is waiting on a node that does not lead.
+    /// Counts two situations at a node's election: it was elected twice during one fsync of a
+    /// different server, and a client's write is waiting on a node that does not lead.
     fn observe_moments(&mut self, id: NodeId) {
         let now = self.now;
         let Some(before) = self

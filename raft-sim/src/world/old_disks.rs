@@ -20,8 +20,9 @@ impl Group {
         };
         node.forget_everything(false);
 
-        // An image without the group begins a new incarnation, which has promised nothing. With only the record of a
-        // creation, the host bootstraps the group a second time.
+        // An image without the group begins a new incarnation, which has made no promises to
+        // forget. But an image with just the catalog record of the group's creation counts, because
+        // the host then bootstraps the group a second time.
         if image.owner_records.identity.is_some() || image.owner_records.record.is_some() {
             let forgotten = self.forgotten.entry(id).or_default();
             for (_, lost) in &node.former_disks {
@@ -32,7 +33,9 @@ impl Group {
         node.disk = image.into();
     }
 
-    /// Suspends the checks of the history if a node's step has broken a promise that its old disk lacks.
+    /// Stops comparing the nodes' histories (`Rigor::Forked`) if this step contradicts what the
+    /// node has forgotten: it votes in a forgotten term or with a log behind its forgotten one, or
+    /// follows a leader of an earlier term.
     pub(super) fn watch_for_fork(
         &mut self,
         id: NodeId,

@@ -15,7 +15,7 @@ use crate::report::coverage::Situation;
 use crate::user_machine::{Asked, Ending};
 use crate::workload::{Kind, Mode, Operation, OperationEnd, Write};
 
-/// The greatest age of the time that a read returns.
+/// How old the group time that a timed read returns may be.
 const TIME_WITHIN: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -97,8 +97,8 @@ impl Cluster {
         }
 
         let mut batch = vec![write.proposed_by(Some(client))];
-        // Only during the faults, because afterwards a follower that gets one entry in each round trip must
-        // catch up.
+        // Propose extra commands only during the faults. Afterwards, even a follower that gets one
+        // entry per round trip must be able to catch up.
         if self.group.user_machines.is_none() && self.faults_go_on() {
             for _ in 0..write_options.beside {
                 let beside = Write::of(self.group.clients.command(), 0);
@@ -121,7 +121,8 @@ impl Cluster {
         self.propose(node, conditions, (batch, deadline))
     }
 
-    /// Records that an operation of a client has begun.
+    /// Records that a client's operation has begun. Its result must reflect at least the index
+    /// `floor`.
     pub(crate) fn begin(&mut self, client: u64, node: NodeId, kind: Kind, floor: LogIndex) {
         let operation = Operation {
             node,
@@ -139,8 +140,9 @@ impl Cluster {
         let mode = self.mode_of(client);
         let floor = match mode {
             Mode::Linearizable | Mode::Lease => self.group.checks.floor(),
-            // The node measures by its own clock, which may be a little fast or slow. When a clock jumps
-            // back, time stands still for its node, and the bound is measured by clocks.
+            // A jumping clock voids the staleness bound, because time stands still for a node whose
+            // clock jumps back. Otherwise allow a quarter more, because the node's clock may run a
+            // little fast or slow.
             Mode::Bounded(_) if self.plan.mishaps.clock_jump > 0 => LogIndex::ZERO,
             Mode::Bounded(lag) => self.group.clients.known_at(self.now.before(lag + lag / 4)),
             Mode::AtLeast(index) => index,
@@ -346,7 +348,7 @@ impl Cluster {
             (OperationEnd::Write, Some((id, response))) => {
                 user_machines.ended(client, &Ending::Applied { id, response });
             }
-            // The read was answered earlier.
+            // `user_read` gives the workload the result of a read.
             (OperationEnd::Read, _) => {}
             (OperationEnd::Rejected | OperationEnd::Overwritten | OperationEnd::ReadFailed, _) => {
                 user_machines.ended(client, &Ending::NotApplied);

@@ -48,7 +48,8 @@ impl Cluster {
             Output::TryBackup(trial) => {
                 let after = 4 * self.latency();
                 self.work_later(id, after, |node| {
-                    // The trial reads the chunks from the disk.
+                    // The check that a backup can be restored reads the backup's chunks from the
+                    // log on this disk.
                     let tried = node.lent.during(&mut node.disk, || trial.run());
                     Some(Completion::Tried(tried))
                 });
@@ -59,11 +60,11 @@ impl Cluster {
             Output::ReadLog(read, through) => {
                 self.read_later(id, move |node| node.read_log(read, through));
             }
-            // Fails if the caller has gone.
+            // Sending fails only if the caller has gone, which does not matter.
             Output::Status(status, reply) => drop(reply.send(status)),
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
-            // Like a store that cannot remove a single snapshot, this disk ignores the list of
-            // those to spare.
+            // This disk ignores the output's list of snapshots to spare, like a store that cannot
+            // remove single snapshots.
             Output::RetainSnapshots { count, through, .. } => node.retain_snapshots(count, through),
             // The simulated transport reads the addresses from the replica, and a disk is full only by a fault.
             Output::Members(_) | Output::ClaimSpace(_) => {}

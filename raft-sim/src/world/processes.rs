@@ -1,5 +1,5 @@
 //! Starts, stops and crashes the process on a server. A start runs the product's recovery on the
-//! simulated disks. A crash cuts the power in the middle of the pending commit, and drops
+//! simulated disks. A crash cuts the power in the middle of the pending log writes, and drops
 //! everything in memory.
 
 use std::time::Duration;
@@ -78,7 +78,8 @@ impl Cluster {
         let identity = HostIdentity::new(CLUSTER, id);
         let mut settings = Settings::new(identity, config.clone(), self.hosting.limits.clone());
         settings.slice = self.hosting.slice;
-        // A run with a small slice also finishes its few replicas within a turn.
+        // In a run with a small `slice`, lower the number of replicas that the host finishes
+        // together, so that even a few replicas reach it within a turn.
         settings.finished_together = settings.finished_together.min(settings.slice + 1);
         settings.notices_max = self.hosting.notices_max;
         // A lone node is moved once it has started, and is told its address then.
@@ -121,7 +122,7 @@ impl Cluster {
             StartError::Restore { reason, .. } => {
                 self.fail(id, Failure::Stopped(reason), violation)
             }
-            // It has found the two histories, and protects its data.
+            // The node has detected the forked history, and rightly stops to protect its data.
             StartError::Store(StoreError::Protected { .. })
                 if self.group.rigor == Rigor::Forked =>
             {
@@ -180,7 +181,7 @@ impl Cluster {
             }
             (_, Some(Leaving::Stopped)) => return Ok(()),
             (StopReason::Shutdown | StopReason::Store(_), Some(Leaving::ByItself)) => {}
-            // The corruption was compared with the faults when it was read.
+            // `work_failed` has already checked that a fault explains this corruption.
             _ if reason.is_damage() && self.is_lone(id) => {}
             _ => {
                 return broken(
@@ -214,7 +215,7 @@ impl Cluster {
         }
         self.network.lanes.close(id);
         self.release_held(id);
-        // A closed connection is a hint, which not every crash gives.
+        // Only some crashes close their connections in a way that the peers notice.
         if self.chance.coin() {
             for other in self.ids() {
                 let after = self.latency();
@@ -225,7 +226,8 @@ impl Cluster {
         self.tell_of_server(Some(id), Mark::Down, || how.to_owned());
     }
 
-    /// Keeps the files of a state machine as they are, before anything that uses them is dropped.
+    /// Preserves the state machine's files as they are at the crash, before dropping the machine
+    /// can change them.
     fn before_crash(&mut self, id: NodeId) {
         if let Some(directories) = self.directories() {
             directories.crash(id);

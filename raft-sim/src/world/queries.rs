@@ -65,7 +65,8 @@ impl Cluster {
                 .any(|server| server.is_lone && !server.is_lost)
     }
 
-    /// `None` if the server is down, or has nothing of the group.
+    /// The state of the group's replica on this server. `None` if the server is down, or has no
+    /// record of the group.
     pub(crate) fn state_of(&self, id: NodeId) -> Option<GroupState> {
         Some(self.host(id)?.summary(self.group.id)?.state)
     }
@@ -138,7 +139,8 @@ impl Cluster {
         members.copied().collect()
     }
 
-    /// Whether the members' programs differ. Their digests are then not compared.
+    /// Whether the members' state machines support different command versions. Their digests are
+    /// then not compared.
     pub(crate) fn has_mixed_versions(&self) -> bool {
         let version = |id| {
             let machine = self.group.nodes.get(&id)?.own_machine.as_ref()?;

@@ -1,5 +1,6 @@
-//! Mirrors a server's commits into a real WAL, in the runs that have one. If the WAL fails, the
-//! simulated disks are set back to what it has kept. The module `wal` checks the WAL itself.
+//! Mirrors a server's log writes into a real WAL, in the runs that have one. A *commit* here is a
+//! batch of writes with one fsync, not a Raft commit. If the WAL fails, the simulated disks are set
+//! back to what it has kept. The module `wal` checks the WAL itself.
 
 use std::sync::Arc;
 

@@ -7,9 +7,10 @@ use super::Happening;
 use super::connections::StreamEnd;
 use crate::node::SimNode;
 
-/// Gets the events that would go on the timeline, and decides when each is given to
-/// [`Cluster::happen`](super::Cluster::happen). It is told their causes first. It gets no timers: it asks the
-/// cores for their deadlines when it lets time pass.
+/// Receives the events that would go on the timeline, and decides when each is given to
+/// [`Cluster::happen`](super::Cluster::happen). The other methods report the cause of an event
+/// before it is scheduled. Timers are not scheduled: the scenario asks the cores for their
+/// deadlines when it lets time pass.
 pub(crate) trait Scheduler {
     fn schedule(&self, happening: Happening);
 

@@ -25,7 +25,8 @@ pub(crate) struct Server<D: Driver> {
     pub(crate) address: String,
     pub(crate) clock: Clock,
     pub(crate) hardware: Hardware,
-    /// `None` until the first commit, and in most runs.
+    /// The real WAL that mirrors the log writes (see `real_wal.rs`). `None` until the first write,
+    /// and in most runs.
     pub(super) wal: Option<Box<Wal>>,
     pub(crate) paused_until: Timestamp,
     /// The number of processes so far.
@@ -46,28 +47,29 @@ pub(crate) struct Process<D: Driver> {
     /// mean a busy loop.
     pub(super) spins: u32,
     pub(super) log: LogThread,
-    /// The steps in starts and deletions that are under way, by their numbers.
+    /// The pending jobs that start or delete replicas, by their numbers.
     pub(super) lifecycle_jobs: BTreeMap<u64, LifecycleJob>,
     /// The addresses that other servers have stated when they connected.
     pub(super) callers: BTreeMap<NodeId, String>,
-    /// The messages that the first group has sent.
+    /// The number of messages that this process has sent for `FIRST_GROUP`.
     pub(crate) first_group_messages: u64,
     /// The reason why the process may end, if there is one.
     pub(crate) leaving: Option<Leaving>,
-    /// Whether it has got the call to shut down.
+    /// Whether a graceful shutdown has been requested.
     pub(super) shuts_down: bool,
-    /// The end of its last turn, if turns take time.
+    /// When its last turn ends, in runs in which turns take time.
     pub(super) busy_until: Timestamp,
 }
 
-/// The product's log, and the work that waits for it.
+/// The product's log, and the work that waits for it. A *commit* here is a batch of writes with one
+/// fsync, not a Raft commit.
 pub(super) struct LogThread {
     pub(super) log: HostLog,
     /// `None` for a lone node.
     pub(super) store: Option<SimHostStore>,
     /// The jobs that have come since the last commit began.
     pub(super) waiting: Vec<(GroupId, LogJob)>,
-    /// The groups whose jobs are in the log, in the order of their ids.
+    /// The groups with jobs in `log`, sorted by ID.
     pub(super) groups: Vec<GroupId>,
     /// The time at which the commit in progress began.
     pub(super) syncing_since: Option<Timestamp>,
@@ -98,9 +100,11 @@ pub(crate) struct Hardware {
     pub(crate) full_until: Timestamp,
     /// Every sync is slow until this time.
     pub(crate) slow_until: Timestamp,
-    /// A sync that begins before this time ends at this time, and writes wait for it.
+    /// Part of a disk stall: an fsync that begins before this time ends at this time, so that
+    /// further writes pile up behind it.
     pub(crate) gathers_until: Timestamp,
-    /// A later sync that begins before this time ends at this time.
+    /// The rest of the stall: an fsync that begins between `gathers_until` and this time ends at
+    /// this time.
     pub(crate) stands_until: Timestamp,
 }
 
@@ -168,7 +172,8 @@ impl LogThread {
 }
 
 impl Input {
-    /// The place in a turn. As in the real event loop, control messages come first and entries last.
+    /// The order of this input within a turn. As in the real event loop, control messages come
+    /// first and entries last.
     pub(super) fn rank(&self) -> u8 {
         match self {
             Self::Inbound(Inbound::Envelope { message, .. } | Inbound::Message(message, _))

@@ -29,8 +29,9 @@ impl Cluster {
         self.turn(id, |replica| replica.snapshot(reply))
     }
 
-    /// Checks that a snapshot in progress ends, except while a restore delays it. Without snapshots
-    /// the log would grow without limit.
+    /// Tracks a snapshot in progress like an open request, so that the liveness check fails if it
+    /// never ends: the log would then grow without limit. A snapshot that waits for the restore of
+    /// a backup does not count.
     pub(crate) fn follow_snapshot(&mut self, id: NodeId, replica: &Replica) {
         let Some(node) = self.group.nodes.get(&id) else {
             return;

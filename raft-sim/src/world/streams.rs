@@ -147,6 +147,8 @@ impl Cluster {
         Ok(())
     }
 
+    /// Passes on the notice, if there is one, by which the receiver's inbox reports a snapshot of
+    /// an unknown history.
     fn tell_rejection(&mut self, id: NodeId) -> CheckResult {
         let node = self.group.nodes.get_mut(&id);
         let Some(notice) = node.and_then(|node| node.notices.as_mut()?.control.try_recv().ok())

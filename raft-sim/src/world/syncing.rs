@@ -3,6 +3,8 @@
 //! Jobs wait in a queue while a simulated fsync takes its time. At its end the product's log code
 //! runs them, on stores whose calls are durable at once. A crash or a failed fsync runs them too,
 //! but only a random number of the first calls for each group take effect.
+//!
+//! A *commit* here is one such batch of jobs with its fsync, not a Raft commit.
 
 use std::time::Duration;
 
@@ -106,7 +108,8 @@ impl Cluster {
         if self.has_wal(id) {
             match self.commit_with_wal(id, thread) {
                 Ok(made) => reports = made,
-                // A crash commits too, and returns no result.
+                // A crash also calls this, and cannot return a violation. So schedule it as the
+                // next event.
                 Err(violation) => self.after(Duration::ZERO, |_| Err(violation)),
             }
         } else {
@@ -124,7 +127,9 @@ impl Cluster {
         reports
     }
 
-    /// Lends the disks of these groups to their stores, and to the `store` of a host, while `work` runs.
+    /// Runs `work` while the product's stores, and a host's `store`, can reach the simulated disks
+    /// of these groups. At other times each `SimNode` owns its disk, for the faults and the
+    /// checkers.
     pub(super) fn lend_disks<T>(
         &mut self,
         id: NodeId,

@@ -6,7 +6,8 @@ use std::collections::BinaryHeap;
 
 use raft_core::time::Timestamp;
 
-/// The heap holds only the number of each event's slot, because events are large and costly to move.
+/// A priority queue of events. The heap holds only the index of each event's slot, because events
+/// are large and costly to move.
 pub(crate) struct Timeline<T> {
     order: BinaryHeap<Reverse<QueueKey>>,
     slots: Vec<Option<T>>,

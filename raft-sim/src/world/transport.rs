@@ -20,7 +20,8 @@ use crate::report::coverage::Situation;
 use crate::report::trace::{Arrow, Mark};
 
 impl Cluster {
-    /// `is_found` tells whether the sender knows the receiver's address.
+    /// Sends a group's message, unless the network or a fault loses it. `is_found` tells whether
+    /// the sender knows the receiver's address.
     pub(super) fn send(&mut self, message: Message, is_found: bool) -> CheckResult {
         let Message { from, to, .. } = message;
         let is_vote = matches!(message.body, Body::VoteReply { granted: true });
@@ -159,7 +160,7 @@ impl Cluster {
         }
     }
 
-    /// Records the way of a message. It arrives after `after`, or is lost.
+    /// Records a message in the trace. It arrives after `after`, or is lost if that is `None`.
     fn draw(&mut self, message: &Message, after: Option<Duration>) {
         self.draw_arrow(message.from, message.to, after, || {
             let Message {

@@ -20,11 +20,11 @@ use crate::check::{CheckResult, broken};
 
 /// More turns in a row without input than any correct host needs. Beyond it, the loop spins.
 const SPINS_MAX: u32 = 500;
-/// The time of a turn that follows another one at once.
+/// The delay before the next turn, if a deadline is due already.
 const TURN: Duration = Duration::from_micros(20);
 
 impl Cluster {
-    /// Makes a turn with a call at the replica of a node. Does nothing unless the replica runs.
+    /// Runs a turn in which `call` gets the replica on `id`. Does nothing unless the replica runs.
     pub(crate) fn turn(&mut self, id: NodeId, call: impl FnOnce(&mut Replica)) -> CheckResult {
         #[cfg(test)]
         if self.scheduler.is_some() {
@@ -40,7 +40,7 @@ impl Cluster {
         })
     }
 
-    /// Gives the core of a node an event that its replica has not chosen, unless the node is paused.
+    /// Injects an event directly into a node's core, unless the node is paused.
     pub(crate) fn step(&mut self, id: NodeId, event: Event) -> CheckResult {
         if self.is_paused(id) {
             return Ok(());
@@ -77,7 +77,8 @@ impl Cluster {
         )
     }
 
-    /// `None` if the replica does not run, or is a bare one.
+    /// `None` if the replica does not run, or if a scenario test drives it without an event loop
+    /// (see `bare.rs`).
     fn key_of(&self, id: NodeId) -> Option<ReplicaKey> {
         self.group.nodes.get(&id)?.key
     }
@@ -136,7 +137,7 @@ impl Cluster {
         id: NodeId,
         call: impl FnOnce(&mut Groups<ServerDriver>),
     ) -> CheckResult {
-        // So that the turn itself is compiled only once.
+        // Pass the closure as `dyn`, so that `make_turn` is compiled only once.
         let mut call = Some(call);
         self.make_turn(id, &mut |groups| {
             if let Some(call) = call.take() {
@@ -216,7 +217,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A turn has taken this long. The input that it has left waits until then.
+    /// Keeps the process busy for `took`, the duration of its turn. Remaining input waits until
+    /// then.
     fn keep_busy(&mut self, id: NodeId, took: Duration) {
         let now = self.now;
         if let Some(process) = self.process_mut(id) {
@@ -228,7 +230,8 @@ impl Cluster {
         }
     }
 
-    /// Lets the driver have the cluster during `work`. It comes back after a panic too, for the report.
+    /// Moves the cluster into the driver while `work` runs. It is moved back after a panic too,
+    /// because the report of the violation needs it.
     fn lend_to(
         &mut self,
         groups: &mut Groups<ServerDriver>,
@@ -258,7 +261,8 @@ impl Cluster {
         }: Deferred,
     ) -> CheckResult {
         match task {
-            // The messages of a turn leave even if the process crashes over one of its writes.
+            // The messages of a turn are sent even if a fault has crashed the process at one of
+            // that turn's writes.
             Task::Send { message, is_found } => self.send(message, is_found),
             Task::Heartbeat { to, data, is_found } => {
                 self.send_heartbeat(id, to, &data, is_found);
@@ -282,7 +286,8 @@ impl Cluster {
     }
 }
 
-/// As the real event loop, a turn takes a slice from each lane of the inbox, and four slices of reports.
+/// Takes the input for one turn. Like the real event loop, it takes up to `slice` control messages,
+/// `slice` other messages, and four times as many reports.
 fn take_batch(waiting: &mut Vec<Input>, slice: usize) -> Vec<Input> {
     let mut room = [slice, 4 * slice, slice];
     let fits = |input: &mut Input| {
