@@ -44,7 +44,8 @@ pub(crate) struct Image {
     pub(crate) owner_records: Box<OwnerRecords>,
 }
 
-/// The records that say whose data an image has. Like the stamp, they are not compared by the model check.
+/// The records that say whose data an image has. The model check ignores them when it compares
+/// states.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OwnerRecords {
     /// `None` if there is no replica.
@@ -55,12 +56,13 @@ pub(crate) struct OwnerRecords {
     pub(super) others: BTreeMap<&'static str, Vec<u8>>,
 }
 
-/// Simulates a power failure in the middle of a commit: only the first few calls of the stores take
-/// effect.
+/// Simulates a power failure in the middle of a batch of writes: only the first few calls of the
+/// stores take effect.
 #[derive(Clone, Copy, Debug, Default)]
 struct Fuse {
     /// The number of calls that take effect. Each appended entry counts as one.
     lasts: u64,
+    /// The number of calls so far.
     calls: u64,
 }
 
@@ -77,7 +79,7 @@ pub(crate) struct Stamp {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OutsideDatabase {
     pub(crate) watermark: u64,
-    /// A copy of the database.
+    /// An earlier copy of the database, which a fault may put back later.
     pub(crate) copy: Option<Box<Image>>,
     /// The image that replaces the database at the next start.
     pub(crate) replaced_by: Option<Box<Image>>,
@@ -88,7 +90,7 @@ pub(crate) struct OutsideDatabase {
     fuse: Option<Fuse>,
 }
 
-/// The most calls that the catalog jobs of one group make in a commit.
+/// The most store calls that one group's catalog jobs make in a batch of writes.
 const CATALOG_CALLS: usize = 4;
 
 impl Hash for OwnerRecords {
@@ -103,7 +105,8 @@ impl Hash for Disk {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.durable, self.queue.len()).hash(state);
         for write in &self.queue {
-            // The core knows the number of the write relative to the newest one.
+            // The sequence number is not hashed, because only a write's distance from the newest
+            // one matters, and its place in the queue gives that.
             let Write {
                 sequence: _,
                 hard_state,
@@ -111,7 +114,8 @@ impl Hash for Disk {
                 purge_through,
                 append,
                 repaired,
-                // Only a message of a later epoch leads to this, and the simulated network carries none.
+                // These two are not hashed: only a message of a later recovery epoch sets them, and
+                // the model's network carries none.
                 epoch: _,
                 protective_stop: _,
             } = write;
@@ -170,7 +174,8 @@ impl Disk {
         }
     }
 
-    /// The image for one call of a store. `None` if the call takes no effect.
+    /// The image for one call of a store to modify. `None` if a simulated power failure has come
+    /// first, so that the call has no effect.
     pub(super) fn writable(&mut self) -> Option<&mut Image> {
         if let Some(fuse) = &mut self.outside.fuse {
             fuse.calls += 1;
@@ -194,7 +199,8 @@ impl Disk {
         }
     }
 
-    /// From now until the crash, only a `random` number of calls take effect, and every sync fails.
+    /// Begins a power failure: until the crash, only the first few store calls take effect, and
+    /// every fsync fails. `random` chooses how many.
     pub(crate) fn begin_power_failure(&mut self, random: u64) {
         let calls_of = |write: &Write| {
             let parts = [
@@ -324,7 +330,8 @@ impl Disk {
         if let Some(image) = self.outside.replaced_by.take() {
             *self.durable_mut() = *image;
         }
-        // From here on the node may use everything that it has found.
+        // The node may now act on everything in the database, so the watermark must cover all of
+        // it.
         self.outside.watermark = self.durable().stamp.syncs;
         self.durable_mut().stamp.owner = Some(id);
         Ok(())
@@ -448,8 +455,8 @@ impl Image {
         })
     }
 
-    /// Rebuilds the stores. If `keeps` is set, the new ones get the intact snapshots, except one
-    /// from the bootstrap, which does not show whose votes count.
+    /// The disk after its stores are rebuilt. If `keeps` is set, it retains the intact snapshots,
+    /// except one whose membership is still that of the bootstrap, which records no incarnations.
     pub(crate) fn rebuilt(&self, former: FormerIncarnations, keeps: bool) -> Disk {
         let CorruptParts {
             data, descriptions, ..
@@ -507,7 +514,8 @@ impl Image {
         self.snapshots.iter().filter(listed)
     }
 
-    /// The approximate size of the log. Only its first entry is measured, because a host asks after every commit.
+    /// The approximate size of the log. Only the first entry is measured, to keep this cheap: a
+    /// host asks after every fsync.
     pub(super) fn log_bytes(&self) -> u64 {
         let first = self.entries.first().map_or(0, Entry::record_bytes);
         (first * self.entries.len()) as u64
@@ -526,7 +534,7 @@ impl Image {
         }
     }
 
-    /// The descriptions that can be listed, the newest first.
+    /// The metadata of the snapshots that can be listed, the newest first.
     pub(crate) fn listed_metas(&self) -> Vec<SnapshotMeta> {
         self.listed().rev().map(|(meta, _)| meta.clone()).collect()
     }
@@ -546,7 +554,8 @@ impl Image {
         self.snapshots.iter().map(|(meta, _)| meta.id()).collect()
     }
 
-    /// Of the snapshots that end at `through` or earlier, keeps the newest `keep` and removes the others.
+    /// Of the snapshots that end at `through` or earlier, keeps the newest `keep`, but at least
+    /// one, and removes the others.
     pub(crate) fn retain(&mut self, keep: usize, through: LogIndex) {
         let ends_before = |(meta, _): &(SnapshotMeta, Machine)| meta.id().index <= through;
         let old = self.snapshots.partition_point(ends_before);
@@ -628,12 +637,18 @@ impl Image {
 /// The effect of a crash on the unsynced writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CrashLoss {
+    /// Whether any of the writes appended entries.
     pub(crate) had_entries: bool,
+    /// Whether any of the writes truncated the log.
     pub(crate) had_replaced_tail: bool,
     pub(crate) had_vote: bool,
+    /// Whether only some entries of a write have survived.
     pub(crate) is_torn: bool,
+    /// Whether the term and vote of a write have survived although earlier entries were lost.
     pub(crate) has_early_hard_state: bool,
+    /// Whether any store call took effect during the power failure.
     pub(crate) has_kept: bool,
+    /// Whether any store call had no effect.
     pub(crate) has_lost: bool,
 }
 

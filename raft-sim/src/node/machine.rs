@@ -36,10 +36,10 @@ pub(crate) struct Command {
     pub(crate) value: u64,
 }
 
-/// The key bit that only the newer of two simulated program versions can decode.
+/// A bit in a command's key that only the newer of two simulated program versions can decode.
 pub(crate) const RELAXED_KEY: u8 = 0x80;
 
-/// The register for stray writes, which no command uses.
+/// The register that `Machine::stray` writes. No command uses it.
 const STRAY_KEY: u8 = 0x7f;
 
 impl Machine {

@@ -3,6 +3,9 @@
 //! [`SimNode`] holds everything around the product's replica: the disk, the clock, the state
 //! machine with its pending jobs, and the waiting callers. It outlives the process, so it also
 //! remembers former disks for the checkers. The submodules simulate those parts.
+//!
+//! The node owns its disk, so that faults and checkers can reach it, and *lends* it to the
+//! product's stores while they work (see `stores.rs`).
 
 pub(crate) mod calls;
 pub(crate) mod clock;
@@ -60,15 +63,18 @@ pub(crate) struct SimNode {
     pub(crate) brief: Option<Brief>,
     /// The core has no use for a snapshot that ends at this index or before.
     pub(crate) snapshot_horizon: LogIndex,
-    /// Whether the core runs, and knows of no repair in progress.
+    /// Whether the core is running, and does not consider itself under repair after a lost or
+    /// corrupt disk.
     pub(crate) is_known_whole: bool,
-    /// The handle of the running replica, in the runs that have programs.
+    /// The product's `Node` handle to the running replica. Only in runs that simulate application
+    /// tasks (see `programs`).
     pub(crate) handle: Option<Box<ManualNode>>,
     /// The number of snapshots from leaders that it has begun to install.
     pub(crate) installs: u64,
     /// The key of the running replica.
     pub(crate) key: Option<ReplicaKey>,
-    /// The key of its writes, which may be stored after it has stopped.
+    /// The replica key under which its log writes complete. It outlasts `key`, because a write may
+    /// become durable after the replica has stopped.
     pub(crate) log_key: Option<ReplicaKey>,
     /// The replica of a scenario, while it runs.
     #[cfg(test)]
@@ -79,14 +85,16 @@ pub(crate) struct SimNode {
     pub(crate) has_machine: bool,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
-    /// The backup with which an initial membership begins.
+    /// The backup that becomes the first state when the node bootstraps with `initial_membership`.
     pub(crate) initial_state: Option<Backup>,
     pub(crate) disk: Disk,
+    /// The copies of its diverged state that it has saved before being healed.
     pub(crate) copies: Copies,
     pub(crate) condition: Condition,
     /// The latest version of commands that its program knows.
     pub(crate) command_version: u16,
-    /// Whether it waits at an entry that its program cannot understand, as under a service.
+    /// Whether it waits for an upgrade at an entry that its program cannot understand, instead of
+    /// stopping with an error.
     pub(crate) waits_for_upgrades: bool,
     /// The disks of earlier incarnations, which were corrupt or lost.
     pub(crate) former_disks: Vec<(Incarnation, Image)>,
@@ -100,9 +108,10 @@ pub(crate) struct SimNode {
     pub(crate) applier: Option<Applier>,
     /// The state machine, if it is the simulator's own.
     pub(crate) own_machine: Option<OwnMachine>,
-    /// The disk, as the applier uses it.
+    /// Where the product's stores find the disk while it is lent to them.
     pub(crate) lent: LentDisk,
-    /// The number of starts of the replica.
+    /// The number of starts of the replica. Scheduled events carry it, so that those of an earlier
+    /// start are dropped.
     pub(crate) process: u64,
     /// The callers that wait for an answer.
     pub(crate) calls: Calls,
@@ -110,9 +119,10 @@ pub(crate) struct SimNode {
     pub(crate) clock: Clock,
     /// The time of its last election, in any of its processes.
     pub(crate) elected_at: Option<Timestamp>,
-    /// The contents of its disks when old copies took their place, each with its incarnation.
+    /// The disk images that a fault has replaced with old copies, each with its incarnation.
     pub(crate) overwritten: Vec<(Incarnation, Image)>,
-    /// The time of a crash while a replaced tail was on its way to the disk.
+    /// The time of its last crash, if an unsynced write was then replacing the tail of its log. For
+    /// the coverage report.
     pub(crate) tail_lost_at: Option<Timestamp>,
     /// The configuration of the last start.
     pub(crate) config: Config,
@@ -129,18 +139,22 @@ pub(crate) struct SimNode {
     pub(crate) shown: LogIndex,
     /// Whether its state machine keeps its state in a directory.
     pub(crate) has_directory: bool,
-    /// Stands between a host's transport and the snapshots.
+    /// On a host, the wrapper through which the transport reaches this replica's snapshot store. It
+    /// is closed when the replica stops.
     pub(crate) gate: Option<Arc<SnapshotGate>>,
-    /// The snapshots of a running replica, except in a scenario. They may be placeholders and checkpoints.
+    /// The snapshot store of a running replica, except in a scenario test. It may also hold
+    /// placeholders and checkpoints (see `world/large_state.rs`).
     pub(crate) snapshots: Option<Arc<NodeSnapshots>>,
-    /// The view that is to be stored in `snapshots`.
+    /// The frozen state that waits to be written to `snapshots`.
     pub(crate) frozen: Option<Frozen>,
-    /// Receives snapshots. Parts of them survive a restart, like the disk.
+    /// Receives snapshots from leaders, into `parts`.
     pub(crate) inbox: Inbox,
-    /// The other end of the inbox, for the snapshots that it rejects. `None` for a bare replica.
+    /// The other end of the inbox, which reports the snapshots that it rejects. `None` in a
+    /// scenario test.
     pub(crate) notices: Option<InboxReceiver>,
+    /// The partly received snapshot. Like the disk, it survives a restart.
     pub(crate) parts: Parts,
-    /// The sender of the last snapshot.
+    /// The node that last began to send a snapshot to this one.
     pub(crate) sender: Option<NodeId>,
 }
 
@@ -281,7 +295,8 @@ impl SimNode {
         self.disk.durable().owner_records.record.as_deref() == Some(LOST_RECORD)
     }
 
-    /// Ends a loan of the disk, during which a host may have erased or created the replica.
+    /// Takes the disk back from the stores. A host may have erased or created the replica
+    /// meanwhile.
     pub(crate) fn take_disk_back(&mut self) {
         self.lent.exchange(&mut self.disk);
         if let Some(erased) = self.disk.outside.erased.take() {
@@ -302,7 +317,7 @@ impl SimNode {
         self.replica.as_ref().map(Replica::raft)
     }
 
-    /// Runs the node's own reader. `None` if the node is down.
+    /// Reads entries with the product's log reader. `None` if the node is down.
     pub(crate) fn fetch(&mut self, fetch: Fetch) -> Option<Completion> {
         let reader = self.reader.as_deref_mut()?;
         self.lent
@@ -317,7 +332,7 @@ impl SimNode {
         })
     }
 
-    /// Runs the node's own applier. `None` if the node is down.
+    /// Runs the jobs with the product's applier. `None` if the node is down.
     pub(crate) fn perform(&mut self, jobs: Vec<Job>) -> Option<Result<Progress, StopReason>> {
         let applier = self.applier.as_mut()?;
         Some(self.lent.during(&mut self.disk, || applier.perform(jobs)))
@@ -341,7 +356,8 @@ impl SimNode {
         self.applier.as_ref().is_some_and(Applier::is_outdated)
     }
 
-    /// Whether the last applied entry is part of a restore that has not ended.
+    /// Whether the state machine is collecting the chunks of a backup from the log, for a restore
+    /// that has not ended.
     pub(crate) fn is_gathering(&self) -> bool {
         let applier = self.applier.as_ref();
         applier.is_some_and(Applier::is_within_restoration)
@@ -353,7 +369,7 @@ impl SimNode {
         applier.is_some_and(Applier::holds_snapshots_up)
     }
 
-    /// Whether a snapshot is in progress, and does not wait for the end of a restore.
+    /// Whether a snapshot is in progress, and is not waiting for the restore of a backup to end.
     pub(crate) fn is_taking_snapshot(&self, replica: &Replica) -> bool {
         replica.is_taking_snapshot() && !self.holds_snapshots_up()
     }
@@ -379,8 +395,9 @@ impl SimNode {
         }
     }
 
-    /// Whether a fault explains that the node finds corruption. An old copy of a disk comes without the directory
-    /// to which its placeholders and checkpoints refer.
+    /// Whether an injected fault would explain any corruption that the node finds. That includes an
+    /// old copy of the disk under a state machine on disk: the copy's snapshots refer to files of a
+    /// state directory that was not copied with it.
     pub(crate) fn may_be_corrupt(&self) -> bool {
         self.disk.is_corrupt() || (self.has_directory && !self.overwritten.is_empty())
     }
@@ -434,8 +451,8 @@ impl SimNode {
         terms.max().unwrap_or_default()
     }
 
-    /// Rebuilds the stores as a new incarnation. If `is_readable`, the corrupt stores still show
-    /// whose they were, and `keeps` retains their intact snapshots.
+    /// Rebuilds the stores as a new incarnation. If `is_readable`, the corrupt stores still reveal
+    /// their former identity. If `keeps` is set too, their intact snapshots survive.
     pub(crate) fn rebuild(&mut self, reason: &str, is_readable: bool, keeps: bool) {
         let image = self.disk.durable();
         let identity = Some(self.identity()).filter(|_| is_readable);
@@ -476,8 +493,9 @@ impl SimNode {
         self.inbox = self.parts.inbox();
     }
 
-    /// Whether the node is lost, has corruption that may still be unnoticed, or was not counted again since its
-    /// repair.
+    /// Whether the group cannot rely on this node's data: it is lost, wiped, given up, corrupt
+    /// (perhaps unnoticed), under repair, or has not caught up since it got an old copy of its
+    /// disk.
     pub(crate) fn is_impaired(&self) -> bool {
         let lacks = |(_, had): &(_, Image)| self.machine.applied() < had.last();
         self.condition != Condition::Sound
@@ -492,8 +510,8 @@ impl SimNode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
     Sound,
-    /// It has restarted with an empty disk, and has had no vote since. Unless it is added again, it needs a
-    /// successor.
+    /// It has restarted with an empty disk, and its vote has not counted since. The operator either
+    /// adds it again under the same ID, or replaces it with a new node.
     Wiped {
         is_added_again: bool,
     },

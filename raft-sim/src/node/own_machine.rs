@@ -33,8 +33,9 @@ pub(crate) struct OwnMachine {
 struct MachineRecord {
     machine: Machine,
     executed: Vec<Executed>,
+    /// A value that affects the digest, but is not part of the state.
     local_value: Option<u64>,
-    /// The value that the next command adds to the state.
+    /// A value that the next command also writes, to simulate nondeterminism.
     stray_value: Option<u64>,
     /// The entry of the last membership that it was given.
     membership: Option<LogId>,
@@ -60,7 +61,8 @@ impl OwnMachine {
         }
     }
 
-    /// The machine of a program that waits for an upgrade at an entry that it cannot understand.
+    /// The machine of a node that waits for an upgrade at an entry that it cannot understand. With
+    /// version 0 it cannot decode keys that have the bit `RELAXED_KEY`.
     pub(crate) fn of_service(knows: u16) -> Self {
         Self {
             is_strict: knows == 0,

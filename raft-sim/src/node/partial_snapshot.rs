@@ -25,6 +25,7 @@ pub(crate) struct Parts(Arc<Mutex<Slot>>);
 #[derive(Debug, Default)]
 struct Slot {
     part: Option<Part>,
+    /// Counts transfers and crashes. Each takes the part away from the previous sink.
     attempts: u64,
     /// A complete snapshot, until the node takes it.
     finished: Option<Bytes>,
@@ -36,13 +37,15 @@ struct Slot {
 #[derive(Debug)]
 struct Part {
     meta: SnapshotMeta,
+    /// The size and checksum of `data`.
     kept: ContentDigest,
     data: Vec<u8>,
     marks: Vec<u8>,
-    /// The number of synced bytes of each file.
+    /// The number of synced bytes of `data` and of `marks`.
     synced: (usize, usize),
+    /// The size of `data` at the last mark.
     marked: u64,
-    /// The number of the sink that may write.
+    /// The number of the only sink that may write, from `Slot::attempts`.
     owner: u64,
     /// Whether a crash has happened, after which the part must be verified.
     is_unverified: bool,
@@ -64,12 +67,12 @@ pub(crate) const INBOX_BYTES: u32 = 1 << 20;
 impl Parts {
     /// The inbox of a node that receives into this part.
     pub(crate) fn inbox(&self) -> Inbox {
-        // The cluster reports received snapshots.
+        // Drop the receiving end, because the cluster itself tells the replica of received
+        // snapshots.
         Inbox::new(INBOX_BYTES, Arc::new(self.clone())).0
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
-        // No thread panics while it holds the lock.
         self.0.lock()
     }
 
@@ -264,7 +267,7 @@ fn tear(file: &mut Vec<u8>, synced: usize, chance: &mut Chance) {
 }
 
 fn head_of(meta: &SnapshotMeta) -> Vec<u8> {
-    // The description was encoded before, when the snapshot was taken.
+    // This cannot fail, because the metadata was encoded once before, when the snapshot was taken.
     marks_head(meta).unwrap_or_default()
 }
 

@@ -26,7 +26,8 @@ use super::disk::Disk;
 use super::machine::Machine;
 use super::partial_snapshot::Parts;
 
-/// The disk while it is lent, otherwise an empty one.
+/// The place where the stores find the node's disk. It holds an empty disk except while the node
+/// lends its own.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LentDisk {
     disk: Arc<Mutex<Disk>>,
