@@ -20,7 +20,7 @@ pub(super) fn crash_and_restart(cluster: &mut Cluster, id: NodeId) {
     cluster.schedule(down, Happening::Restart(id));
 }
 
-/// Makes the other nodes campaign as early as the rules allow.
+/// Makes all nodes but the `lost` leader campaign as early as the rules allow.
 pub(super) fn hurry_succession(cluster: &mut Cluster, lost: NodeId, ids: &[NodeId]) {
     let timeout = cluster.plan.config.election_timeout;
     for successor in ids.iter().filter(|successor| **successor != lost) {

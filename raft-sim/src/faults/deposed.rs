@@ -33,7 +33,7 @@ pub(super) struct DeposedLeaders {
     cut_off: Cell<Option<(NodeId, Term, Timestamp)>>,
 }
 
-/// The rate at which a leader is cut off for this, for each millisecond, in a million.
+/// How often a leader is cut off for this fault, per million milliseconds.
 const RATE: u64 = 1_000;
 
 impl DeposedLeaders {

@@ -13,7 +13,7 @@ pub(crate) struct DirectoryFaults {
     chance: SharedChance,
 }
 
-/// The rate of backups, for each millisecond, in a million.
+/// How often a backup is requested, per million milliseconds.
 const BACKUPS: u64 = 4_000;
 
 impl DirectoryFaults {
@@ -23,7 +23,7 @@ impl DirectoryFaults {
         }
     }
 
-    /// Whether a node crashes at this moment. On average it does at one in `many`.
+    /// Whether to crash a node at this opportunity. The probability is one in `many`.
     fn strikes(&self, cluster: &Cluster, many: u64) -> bool {
         let has_crashes = cluster.plan.crash > 0 || cluster.plan.aimed_crash > 0;
         has_crashes && cluster.faults_go_on() && self.chance.below(many) == 0
@@ -46,7 +46,8 @@ impl Fault for DirectoryFaults {
                 if let Some(directories) = cluster.directories() {
                     directories.aim_at_restore(id, kills);
                 }
-                // A machine that is killed may keep entries that it has not reported.
+                // Tell the reference machine of these entries now, because a killed machine may
+                // keep entries that it never reported as applied.
                 if let Some(user_machines) = &mut cluster.group.user_machines {
                     user_machines.committed(entries)?;
                 }
@@ -58,7 +59,8 @@ impl Fault for DirectoryFaults {
                 crash(cluster, id, "crashes while a snapshot is received");
             }
             Occasion::Stored(id, before) if self.strikes(cluster, 32) => {
-                // The files of a checkpoint are durable before a snapshot in the store names them.
+                // A checkpoint's files become durable before the store records the snapshot. Half
+                // of the time, crash between the two by undoing the record.
                 if let Some(node) = cluster
                     .group
                     .nodes

@@ -20,8 +20,8 @@ use crate::world::{Cluster, Fault, Occasion, ProcessEvent, Work};
 pub(super) struct HardwareFaults {
     chance: SharedChance,
     operator: Rc<Operator>,
-    /// Faults that target a disk. They get their tick after these, except when a disk has just
-    /// filled up.
+    /// Faults that target a disk. This fault's `tick` calls theirs last, unless it has just made a
+    /// disk nearly full.
     aimed: Vec<Rc<dyn Fault>>,
 }
 
@@ -34,8 +34,9 @@ impl HardwareFaults {
         }
     }
 
-    /// Makes a clock jump. It jumps far forward, as after a suspended machine continues. It jumps back by
-    /// less than an election timeout, because time stands still for the core until the clock has caught up.
+    /// Makes a clock jump: far forward, as when a suspended machine resumes, or back by less than
+    /// an election timeout. A jump back is short because time stands still for the core until the
+    /// clock has caught up.
     fn jump_clock(&self, cluster: &mut Cluster, id: NodeId) {
         cluster.count("clock jumps");
         let timeout = cluster.plan.config.election_timeout;
@@ -177,7 +178,8 @@ impl Fault for HardwareFaults {
         if chance.is_time_for(mishaps.full_disk) {
             let length = chance.duration(Duration::ZERO, Duration::from_secs(3));
             let until = cluster.now + length;
-            // Usually the node notices it in time, and nothing fails.
+            // In three cases of four the disk is only nearly full: the node is warned in time, and
+            // no write fails.
             if !length.as_micros().is_multiple_of(4) {
                 return fill_disk(cluster, victim, length);
             }

@@ -24,7 +24,7 @@ pub(crate) struct LateMessages {
 struct Late {
     message: Message,
     awaits: Awaited,
-    /// The count of the awaited events at which the message arrives.
+    /// The message arrives once `awaits.count()` has reached this number.
     due: u64,
 }
 
@@ -121,7 +121,8 @@ impl Fault for LateMessages {
             return Ok(false);
         }
         self.hold(cluster, message);
-        // Otherwise the late message is a copy.
+        // Half of the time the original is withheld. Otherwise it arrives normally, and the late
+        // message is a duplicate.
         Ok(self.chance.coin())
     }
 }

@@ -90,7 +90,8 @@ impl Overtaking {
 }
 
 impl Fault for Overtaking {
-    /// Ends the partition as soon as the new leader has taken a snapshot, so that it must send the
+    /// Reacts to a forwarded write with `strand_forward`. Also ends the partition of
+    /// `stall_follower` as soon as the new leader has taken a snapshot, so that it must send the
     /// snapshot instead of entries.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::Reported(id, Effect::Forwarded { .. }) = occasion {

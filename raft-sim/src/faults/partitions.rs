@@ -15,7 +15,8 @@ use crate::world::Cluster;
 /// Decides when a partition ends. All faults that cut links share one.
 #[derive(Debug, Default)]
 pub(super) struct PartitionTimer {
-    /// The leader that is cut off until a snapshot overtakes its writes, and the time by which this ends.
+    /// The leader that `overtaking.rs` has cut off, and the latest end of that partition. It ends
+    /// earlier when the new leader takes a snapshot.
     pub(super) cut_off: Cell<Option<(NodeId, Timestamp)>>,
     held_until: Cell<Timestamp>,
 }
@@ -26,7 +27,7 @@ impl PartitionTimer {
         self.held_until.set(until);
     }
 
-    /// The time until which the network stays as it is.
+    /// The time until which a fault needs the network to stay as it is. `None` if none does.
     pub(super) fn holds(&self, now: Timestamp) -> Option<Timestamp> {
         let cut_off = self
             .cut_off

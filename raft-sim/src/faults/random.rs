@@ -99,7 +99,8 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
         return Ok(());
     };
     let mut members = membership.members().keys();
-    // A host replaces a replica without its operator, and the new one has no vote at first.
+    // A host recreates a lost replica without the operator, and the new incarnation has no vote at
+    // first. Such a member counts as impaired here.
     let is_replaced = |id| {
         !cluster.is_lone(id)
             && membership.is_voter(id)

@@ -18,7 +18,7 @@ const FIRST_READER: u64 = 10_000;
 pub(super) struct Readers;
 
 impl Readers {
-    /// They take part in one run in four.
+    /// `None` in the three runs of four that have no such readers.
     pub(super) fn new(seed: u64) -> Option<Self> {
         (seed % 4 == 2).then_some(Self)
     }
@@ -34,7 +34,8 @@ impl Fault for Readers {
         read_at_followers(cluster)
     }
 
-    /// Most transfers end between two ticks.
+    /// Also reads when a leadership transfer sends its messages, because most transfers begin and
+    /// end between two ticks.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::Sent(message) = occasion
             && matches!(message.body, Body::PrepareToLead | Body::TimeoutNow)

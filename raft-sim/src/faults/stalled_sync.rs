@@ -26,12 +26,14 @@ pub(super) struct StalledSync {
     returning: Cell<Option<Returning>>,
 }
 
-/// A leader that transfers its leadership, and leads again before a follower's disk has ended one sync.
+/// A leader that is made to transfer its leadership away and get it back, before a follower's
+/// stalled fsync ends at `until`.
 #[derive(Clone, Copy, Debug)]
 struct Returning {
     leader: NodeId,
     has_left: bool,
     until: Timestamp,
+    /// When a transfer was last requested.
     asked_at: Timestamp,
 }
 

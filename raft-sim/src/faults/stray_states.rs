@@ -11,7 +11,7 @@ use crate::check::CheckResult;
 use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault};
 
-/// Rates are per million, for each millisecond.
+/// Its rates count events per million milliseconds.
 pub(crate) struct StrayStates {
     chance: SharedChance,
     /// The rate of stray writes: from about one in a run to one for nearly every command.

@@ -26,6 +26,7 @@ pub(super) struct Tampering {
 /// A change to a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tampered {
+    /// The database was replaced by an older image. The watermark and the snapshots stay.
     RolledBack,
     /// The whole disk was restored from a copy, including the data outside the database.
     Restored,
@@ -65,7 +66,8 @@ impl Fault for Tampering {
             return Ok(());
         }
 
-        // A node that finds a different node's disk stops until the operator replaces it.
+        // A node that finds a different node's disk stops until the operator replaces it. So the
+        // group must be able to spare the victim, and an unused node ID must remain.
         if !self.operator.may_lose(cluster, victim)
             || cluster.is_impaired(other)
             || !cluster.group.is_stored_on(victim)
@@ -103,7 +105,7 @@ impl Fault for Tampering {
             put_copy_back(cluster, victim);
             Tampered::Restored
         } else {
-            // The snapshots are stored elsewhere.
+            // The snapshots are outside the database, so the current ones stay.
             let copy = disk.outside.copy.take();
             let copy = copy.map(|copy| Box::new(copy.with_snapshots_of(disk.durable())));
             disk.outside.replaced_by = copy;
@@ -120,8 +122,8 @@ impl Fault for Tampering {
         self.operator
             .stop_and_reopen(cluster, victim, "is stopped")?;
 
-        // All groups of a host share the database, so none may count on this replica before its
-        // next start.
+        // All groups of a host share the database. Mark all its replicas as replaced, so that the
+        // other faults count on none of them before the next start.
         for disk in cluster.nodes_on(victim).map(|node| &mut node.disk) {
             let image = Box::new(disk.durable().clone());
             disk.outside.replaced_by.get_or_insert(image);
@@ -161,7 +163,7 @@ pub(crate) struct Reverts {
     copied: Cell<Option<NodeId>>,
 }
 
-/// The rate of attempts, for each millisecond, in a million.
+/// How often a revert is attempted, per million milliseconds.
 const REVERTS: u64 = 20_000;
 
 impl Reverts {

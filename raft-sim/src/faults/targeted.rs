@@ -1,6 +1,7 @@
 //! Faults that an adversary aims at the worst moment, where random ones would rarely strike. It
-//! cuts off the newest leader or voter, crashes nodes at critical points, replays old messages,
-//! slows down reads from the disk, and sends reads to a paused leader just as it resumes.
+//! cuts off the newest leader or the voter with the highest ID, crashes nodes at critical points,
+//! replays old messages, slows down reads from the disk, and sends reads to a paused leader just as
+//! it resumes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,7 +40,7 @@ impl TargetedFaults {
         }
     }
 
-    /// Cuts off exactly the newest leader or exactly the newest voter. Clients do not notice.
+    /// Cuts off the newest leader, or else the voter with the highest ID. Clients still reach it.
     fn cut_off(&self, cluster: &mut Cluster) -> CheckResult {
         let Some((leader, membership)) = cluster.led_membership() else {
             return Ok(());
@@ -79,7 +80,8 @@ impl TargetedFaults {
         Ok(())
     }
 
-    /// Sends a message of another group, or an order to campaign from a node that does not lead.
+    /// Sends a message that the receiver must ignore: a heartbeat of a different group, or a
+    /// `TimeoutNow` from a node that does not lead.
     fn send_strange(&self, cluster: &mut Cluster, ids: &[NodeId]) -> CheckResult {
         let pair = (self.chance.pick(ids), self.chance.pick(ids));
         let (Some(from), Some(to)) = (pair.0.copied(), pair.1.copied()) else {
@@ -122,7 +124,8 @@ impl TargetedFaults {
         cluster.step(to, Event::Received(message))
     }
 
-    /// The time after which a copy of a message arrives. `None` if there is no copy.
+    /// Decides whether a late duplicate of a message arrives, and after what delay. `times`
+    /// multiplies the plan's rate of duplicates.
     fn old_copy(&self, cluster: &Cluster, times: u64) -> Option<Duration> {
         let rate = times * cluster.plan.adversary.old_copies;
         let comes = cluster.faults_go_on() && self.chance.happens(rate);
@@ -185,7 +188,8 @@ impl Fault for TargetedFaults {
             }
             Occasion::SendingSnapshot(from, to, term, snapshot) => {
                 if let Some(delay) = self.old_copy(cluster, 10) {
-                    // No node waits for the result.
+                    // No replica has the start number 0, so the sender never hears the outcome of
+                    // this duplicate.
                     let way = Route {
                         from,
                         process: 0,
@@ -261,7 +265,7 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     Ok(())
 }
 
-/// A client that waits for nothing sends a read to this node.
+/// Sends a read to this node, unless the client is still waiting for an answer.
 fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> CheckResult {
     // The clients of a user's workload choose their reads themselves.
     if cluster.group.clients.waiting.contains_key(&client)
