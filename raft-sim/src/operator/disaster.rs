@@ -17,7 +17,8 @@ use crate::node::Condition;
 use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, FIRST_GROUP, Happening};
 
-/// The operator tries to add a host this often, at this interval. Both together end before the cluster must be calm.
+/// The operator tries this many times to add a host again, at the interval `ADD_EVERY`. All
+/// attempts end before the checks require a stable cluster.
 const ADD_ATTEMPTS: u32 = 20;
 const ADD_EVERY: Duration = Duration::from_millis(200);
 
@@ -38,14 +39,16 @@ pub(crate) fn lose_quorum(
     if let Some(plan) = plan_recovery(cluster, chance, &sound)? {
         cluster.fence()?;
         forced = Some(carry_out(cluster, &plan)?);
-        // A node without data is started at the address in the newest membership, so that one must be running.
+        // Start the survivor first: a node without data is started at its address in the newest
+        // membership of the running nodes.
         cluster.start(plan.found.identity.node)?;
     }
     start_all(cluster)?;
     Ok(forced)
 }
 
-/// Chooses up to three survivors that are no quorum, and up to two more voters with new disks.
+/// Chooses up to three survivors that do not form a quorum, and up to two more voters with new
+/// disks. `sound` lists the nodes with intact data.
 fn plan_recovery(
     cluster: &mut Cluster,
     chance: &mut Chance,
@@ -87,6 +90,7 @@ fn plan_recovery(
         let mut plan = plan.with_new_disks(new_disks.clone());
         if !plan.kept_can_decide {
             // The real plan draws its epoch from the system's entropy, far above the terms in use.
+            // Replace it with one that the seed determines.
             let terms = cluster
                 .group
                 .nodes
@@ -129,7 +133,8 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
         }
     }
 
-    // The plan names no command for those hosts, so they must learn of the recovery from their group.
+    // The hosts in `emptied` keep their old epoch. The plan has no command for them, so they must
+    // learn of the recovery from their group.
     let nodes = cluster.group.nodes.values_mut();
     for node in nodes.filter(|node| !emptied.contains(&node.id)) {
         node.epoch = plan.epoch;
@@ -244,7 +249,7 @@ fn stays_lost(cluster: &Cluster, id: NodeId) -> bool {
 
 /// A host rebuilds its store, and keeps only the record of its replica. Returns whether it has such a replica.
 fn empty_replica(cluster: &mut Cluster, id: NodeId) -> bool {
-    // Only the messages of hosts have an epoch.
+    // Skip this with lone nodes, because only messages between hosts carry the recovery epoch.
     if cluster.has_lone_nodes() || cluster.is_impaired(id) || !cluster.group.is_stored_on(id) {
         return false;
     }

@@ -22,7 +22,8 @@ use crate::world::{Cluster, DestroyState, Fault, Occasion};
 pub(crate) struct GroupOperator {
     chance: SharedChance,
     operator: Rc<Operator>,
-    /// The pending calls of `destroy` on former members, each with the start of its host.
+    /// The pending calls of `destroy` on former members: the group, the host, and the number of the
+    /// host's process.
     stale_destructions: RefCell<BTreeSet<(GroupId, NodeId, u64)>>,
 }
 
@@ -196,7 +197,7 @@ impl Fault for GroupOperator {
     }
 }
 
-/// Whether a host's pending call of `destroy` is over after this event. It outlasts a restart of the replica.
+/// Whether this event ends a host's pending call of `destroy`. A restart of the replica does not.
 pub(crate) fn ends_destroy_call(event: &HostEvent) -> bool {
     match event {
         HostEvent::Deleted(_) => true,

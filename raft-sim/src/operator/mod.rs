@@ -45,16 +45,17 @@ pub(crate) struct Operator {
     reserve: RefCell<Vec<NodeId>>,
     /// The number of disks that may still be lost or corrupted.
     harms_left: Cell<u64>,
-    /// The random numbers of nodes that are rebuilt.
+    /// The random numbers that decide how stores are rebuilt.
     repairs: SharedChance,
     /// Whether nodes are rebuilt even while unused IDs remain for replacements. True in half of the
     /// runs.
     rebuilds: bool,
-    /// The random numbers of nodes that restart empty.
+    /// The random numbers that decide whether a node restarts with an empty disk.
     wipes: SharedChance,
     /// Whether nodes restart empty. They do in three runs in four.
     wipes_disks: bool,
-    /// Whether the operator leaves it to the group to accept such nodes again.
+    /// Whether the operator waits for the group to accept a wiped voter again by itself, instead of
+    /// removing and adding it.
     lets_wiped_heal: bool,
     /// The machines that are still to be replaced one after the other, in order.
     rolling: RefCell<VecDeque<NodeId>>,
@@ -241,7 +242,8 @@ fn needs_restart(cluster: &Cluster, id: NodeId) -> bool {
         .nodes
         .get(&id)
         .is_some_and(|node| match node.is_given_up {
-            // A lone leader creates no replica.
+            // The running host cannot repair it if a lone node may lead, because that invites no
+            // host to recreate a replica, or after too many repairs.
             true => cluster.has_lone_nodes() || node.former_disks.len() >= REPAIRS_MAX,
             false => node.disk.is_corrupt(),
         })

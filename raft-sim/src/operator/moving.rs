@@ -17,7 +17,7 @@ pub(crate) struct Moves {
     chance: SharedChance,
 }
 
-/// The rate at which a node starts at a new address, in a million.
+/// How many starts in a million are at a new address.
 const MOVES: u64 = 400_000;
 
 impl Moves {

@@ -39,7 +39,8 @@ impl Operator {
                 return Ok(());
             }
         } else if cluster.has_lone_nodes() || (self.rebuilds && cluster.faults_go_on()) {
-            // Some stores find the corruption when they are opened, and rebuild the replica before the host starts.
+            // Simulate a store that finds the corruption when it is opened, and rebuilds the
+            // replica before the host starts.
             cluster.crash(id);
         } else {
             give_up(cluster, id);
@@ -49,8 +50,8 @@ impl Operator {
         cluster.start(id)
     }
 
-    /// The disk of a node is lost. Either it gets a new disk and keeps its id, or it waits for the
-    /// operator. The new disk may contain a record of the loss or not.
+    /// Decides what follows a lost disk. The node keeps its ID, on rebuilt stores that record the
+    /// loss or on an empty disk that does not. Or it stays down until the operator replaces it.
     fn on_lost_disk(&self, cluster: &mut Cluster, id: NodeId) {
         if !self.lets_rebuild(cluster) {
             return match self.wipes_disks && self.wipes.below(4) > 0 {

@@ -25,9 +25,11 @@ use crate::world::{Cluster, Fault, Occasion};
 /// The caller that restores backups.
 pub(crate) struct Restorer {
     chance: SharedChance,
+    /// The random numbers that decide how far a backup's index is ahead of the log.
     distances: SharedChance,
     call: Cell<Option<Call>>,
-    /// The backup of each call, by the first entry that the call could append. `None` if it must never take effect.
+    /// The backup of each call, keyed by the log position at which the call's first entry would be.
+    /// `None` if the call must never take effect.
     allowed: RefCell<BTreeMap<GroupEntry, Option<SnapshotMeta>>>,
     /// The keys in `allowed` of the calls that have taken effect.
     completed: RefCell<BTreeSet<GroupEntry>>,
@@ -46,6 +48,7 @@ struct Call {
     first: GroupEntry,
     backup: SnapshotMeta,
     unread: Bytes,
+    /// The replica's requests to open the backup and to read its next bytes.
     demands: mpsc::UnboundedReceiver<Demand>,
     answer: oneshot::Receiver<RestoreResult>,
 }
@@ -79,7 +82,8 @@ impl Restorer {
         }
     }
 
-    /// Whether its backups are states of the cluster's machines.
+    /// Whether this caller's backups suit the cluster's kind of state machine: a user's, or the
+    /// simulator's own.
     fn fits(&self, cluster: &Cluster) -> bool {
         self.is_for_user == cluster.group.user_machines.is_some()
     }
@@ -106,7 +110,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Begins to restore the state of any node at any time.
+    /// Asks the leader to restore a backup: the current state of a random node, or the last backup
+    /// of a user's machine. `within` is the call's timeout.
     fn begin_call(&self, cluster: &mut Cluster, within: Option<Duration>) -> CheckResult {
         let nodes = cluster.ids();
         let source = self.chance.pick(&nodes).copied();
@@ -124,7 +129,8 @@ impl Restorer {
         let status = raft.status();
         let next = LogId::new(status.leadership.term, status.last.index.next());
         let first = (cluster.group.id, next);
-        // Some backups are ahead of the log, and some so far that it jumps: to the nearest landing, or beyond it.
+        // Some backups are ahead of the log. At 2^20 the log makes its shortest jump, of 2^32
+        // indexes, and at 2^33 a longer one (see `check/jumps.rs`).
         let far = self.distances.pick(&[0, 0, 0, 1 << 20, 1 << 33]).copied();
         let index = status.applied.plus(self.chance.below(4) + far.unwrap_or(0));
         let mut backup = match BackupDescription::of_raw(unread.as_ref(), index) {
@@ -177,7 +183,8 @@ impl Restorer {
             }
             drop(call);
         } else if call.demands.is_empty() {
-            // The real caller gives the replica a turn only when it answers or leaves.
+            // Nothing to answer. A real caller wakes the replica only when it answers a request or
+            // gives up, so do not run a turn.
             self.call.set(Some(call));
             return Ok(());
         } else {
@@ -221,7 +228,7 @@ impl Restorer {
         )
     }
 
-    /// Answers the replica's demand, if it has one.
+    /// Answers the replica's next request to open or read the backup, if there is one.
     fn serve(&self, call: &mut Call) -> CheckResult {
         match call.demands.try_recv() {
             Ok(Demand::Open { reply, .. }) => {
@@ -231,7 +238,7 @@ impl Restorer {
             }
             Ok(Demand::Read { bytes_max, reply }) => {
                 if self.chance.below(60) == 0 && !call.unread.is_empty() {
-                    // A byte is lost, and the reader does not notice.
+                    // Drop a byte without reporting an error. The restore must then fail.
                     call.unread = call.unread.slice(1..);
                     self.forbid(call.first)?;
                 }
@@ -277,7 +284,8 @@ impl Restorer {
         }
     }
 
-    /// A backup has become the state. Checks that it is that of the latest call, which has not failed.
+    /// Checks a backup that has replaced a node's state at the entry `end`. It must be that of the
+    /// latest call before `end` in the same term, and that call must not have failed.
     fn judge_replaced(
         &self,
         (group, end): GroupEntry,
@@ -317,7 +325,8 @@ impl Fault for Restorer {
                 if jump.is_some() {
                     cluster.count("jumps of the log");
                 }
-                // The next call may begin between a jump and its landing.
+                // Identify the call by its jump entry, not by the higher index after the jump,
+                // because the next call may already lie between the two.
                 let end = jump.map_or(meta.id(), |jump| jump.id);
                 self.judge_replaced((cluster.group.id, end), id, meta)
             }

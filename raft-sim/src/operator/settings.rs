@@ -17,7 +17,7 @@ pub(crate) struct Settings {
     chance: SharedChance,
 }
 
-/// The rate at which the settings of a node change, for each millisecond, in a million.
+/// How often a node's settings change, per million milliseconds.
 const CHANGES: u64 = 1_000;
 
 /// The number of different settings that a node may get.
@@ -41,7 +41,8 @@ impl Fault for Settings {
         let Some(id) = chance.pick(&ids).copied() else {
             return Ok(());
         };
-        // The plan changes the settings of a node with every fourth start.
+        // `Plan::config_of` varies the settings with every fourth start, so each multiple of four
+        // selects a variant.
         let config = cluster.plan.config_of(id, 4 * chance.below(VARIANTS));
         set_config(cluster, id, config)
     }
@@ -108,7 +109,7 @@ pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, mut config: Config) 
     if !cluster.is_up(id) {
         return Ok(());
     }
-    // The waiting input is checked against the former settings.
+    // Handle the waiting input first, so that the checkers judge it by the former settings.
     cluster.take_turn(id, |_| ())?;
     let Some((node, raft)) = cluster.group.nodes.get(&id).zip(cluster.raft(id)) else {
         return Ok(());

@@ -56,7 +56,8 @@ pub(super) fn discard(cluster: &mut Cluster, id: NodeId, what: &'static str) -> 
 
 pub(super) fn destroy(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let own = cluster.raft(id).map(Raft::membership);
-    // A learner's request to destroy counts only until the next membership.
+    // Only a voter's request is certain to succeed. A learner's counts only until the next
+    // membership.
     let is_sure = cluster.group.is_settled()
         && own.is_some_and(|own| own == cluster.group.membership() && own.is_voter(id));
     cluster.group.destroy_state.get_or_insert(match is_sure {
@@ -101,15 +102,16 @@ fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     raise_groups_max(cluster, id)
 }
 
-/// Follows the advice for a stopped replica. If it could not be set aside, the status names the
-/// cause, and advises to fix that or to erase the data.
+/// Follows the status's advice for a stopped replica. If the host could not set the replica aside
+/// as a copy, the advice is to fix the cause or to erase the data.
 fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = cluster.group.id;
     let problem = cluster
         .host(id)
         .and_then(|host| host.summary(group)?.problem);
     match problem.filter(|problem| problem.contains("--erase")) {
-        // The host rejects this if it repeats the deletion by itself.
+        // The cause was temporary, so restart. The host rejects that if it is already retrying the
+        // deletion, which does no harm.
         Some(cause) if cause.contains("a simulated failure") => {
             cluster.take_turn(id, |groups| drop(groups.restart(group)))
         }
@@ -121,7 +123,8 @@ fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     }
 }
 
-/// Discards a corrupt replica that no leader will invite.
+/// Discards a stopped, corrupt replica that no leader will ask its host to recreate, because it was
+/// removed or its group is being destroyed.
 fn discard_if_uninvited(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = &cluster.group;
     let is_removed = || group.is_settled() && !group.membership().contains(id);
@@ -135,7 +138,8 @@ fn discard_if_uninvited(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     }
 }
 
-/// Whether no member needs this replica, and it may know no host that can tell it so.
+/// Whether the replica is an orphan: the group no longer needs it, and it may know no host that can
+/// tell it so.
 fn is_orphan(cluster: &Cluster, id: NodeId) -> bool {
     let membership = cluster.group.membership();
     let may_be = cluster.group.is_to_be_destroyed()
@@ -193,7 +197,8 @@ fn holds_up_its_group(cluster: &Cluster, id: NodeId) -> bool {
     let group = &cluster.group;
     let is_unwanted =
         group.is_to_be_destroyed() || (group.is_settled() && !group.membership().contains(id));
-    // Before the first election of a new or recovered group, any voter would invite the others.
+    // A leader invites hosts to create their replicas. Before the first election of a new or
+    // recovered group, any voter does.
     let would_invite = match cluster.newest_leadership() {
         Some((_, leader)) => leader == id,
         None => !group.is_settled(),

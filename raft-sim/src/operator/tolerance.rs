@@ -13,7 +13,8 @@ impl Operator {
     pub(crate) fn may_lose(&self, cluster: &Cluster, victim: NodeId) -> bool {
         let bears_it = |group: &Group| {
             if group.is_to_be_destroyed() {
-                // The disk may have the only tombstone.
+                // This disk may hold the only tombstone, which the remaining replicas need to learn
+                // of the destruction.
                 return !has_remains(cluster, group);
             }
             let is_stranger = !group.is_stored_on(victim)
@@ -64,7 +65,8 @@ impl Operator {
         membership: &Membership,
         victim: NodeId,
     ) -> bool {
-        // A change waits for its new members, and no other node can replace one that is lost.
+        // A pending change waits for its new members, and nothing can replace a new member that is
+        // lost. So spare those.
         let is_successor = self
             .successors
             .borrow()
@@ -73,9 +75,9 @@ impl Operator {
         let is_awaited = membership.joining().contains(&victim)
             || (is_successor && !membership.is_voter(victim));
 
-        // The vote of a node whose incarnation is not recorded counts in no later election.
-        // Nor does a host count whose move is not recorded: it states its address only to the members that it knows, and
-        // those may all be gone.
+        // Count only voters that could take part in a later election. That excludes a node whose
+        // incarnation is not recorded. It also excludes a host whose new address is not recorded:
+        // it announces the address only to the members that it knows, and those may all be gone.
         let misplaced = cluster.misplaced(membership);
         let is_met = |id: NodeId| {
             group.is_recorded(id, membership) && (cluster.is_lone(id) || !misplaced.contains(&id))
@@ -84,8 +86,9 @@ impl Operator {
         let halves = [membership.voters(), membership.outgoing()];
         let mut halves = halves.iter().filter(|half| !half.is_empty());
 
-        // A leader completes a change whichever voters of the goal remain. One that the change removes and adds
-        // again has no vote in the last step.
+        // The target membership of a pending change needs a majority too, because the leader
+        // completes the change regardless of losses. A voter that the change removes and adds again
+        // has no vote in its last step.
         let spares_goal = membership.goal().is_none_or(|goal| {
             let is_recorded = |id| {
                 goal.members
@@ -117,8 +120,9 @@ fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bo
     };
     let is_initial_voter = |id: NodeId| group.initial.is_voter(id);
     let mut initial_voters = group.nodes.iter().filter(|(id, _)| is_initial_voter(**id));
-    // A host's catalog records the bootstrap, and a host with a new disk bootstraps nothing. But a
-    // replica that has missed the bootstrap invites the other initial voters to one.
+    // A host's catalog records the bootstrap, and a host with a new disk bootstraps nothing. So
+    // hosts are safe, unless a replica has missed the bootstrap: it would invite the other initial
+    // voters to a new one.
     let may_invite = |(id, node): (&NodeId, &SimNode)| {
         *id != victim && node.is_stored() && node.disk.durable().last() <= founding
     };
@@ -129,6 +133,7 @@ fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bo
         || initial_voters.any(|(id, node)| cluster.is_lost(*id) || remembers(*id, node))
 }
 
+/// Whether any server still stores or lists a replica of the group.
 fn has_remains(cluster: &Cluster, group: &Group) -> bool {
     let is_listed = |id| {
         cluster

@@ -6,9 +6,10 @@
 //! old program. It stops at the first new command, and restarts with the newer program. No other
 //! node may ever stop for that reason.
 //!
-//! In half of these runs the nodes behave as under a service, and wait for their upgrade in place of that stop. The newer
-//! program then also takes values that the old one cannot decode, and that no version holds back. So any number of members may
-//! wait, under all other faults. When the faults end, every node gets the newer program.
+//! In half of these runs the nodes keep running and wait for their upgrade instead of stopping. The
+//! newer program then also accepts commands that the old one cannot decode, and that no command
+//! version guards. So any number of members may wait, under all other faults. When the faults end,
+//! every node gets the newer program.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,9 +40,9 @@ pub(crate) struct Upgrades {
 
 /// The version of the commands that only the newer program knows.
 const NEWER: u16 = 1;
-/// The rate at which the operator looks for nodes that wait, for each millisecond, in a million.
+/// How often the operator looks for nodes that wait for an upgrade, per million milliseconds.
 const LOOK_RATE: u64 = 10_000;
-/// It upgrades one of them at one look in this many.
+/// On average, the operator upgrades a waiting node once in this many looks.
 const LOOKS_PER_UPGRADE: u64 = 30;
 
 impl Upgrades {
@@ -70,7 +71,8 @@ impl Upgrades {
     }
 
     fn prepare_start(&self, cluster: &mut Cluster, id: NodeId) {
-        // Old programs must outlast some restarts to become a waiting majority.
+        // Where nodes wait for upgrades, upgrade only at one start in four, so that enough old
+        // programs remain to form a waiting majority.
         let is_chosen = self.chance.coin() && (!self.waits || self.chance.coin());
         if is_chosen || self.is_complete.get() {
             upgrade(cluster, id);
@@ -130,7 +132,8 @@ impl Fault for Upgrades {
                 }
                 let mut members = self.members.borrow_mut();
                 members.retain(|(group, _), _| *group != cluster.group.id);
-                // The data may have new commands, so any later node joins late.
+                // The recovered data may contain new commands, so every node that is added later
+                // counts as having joined late.
                 members.insert((cluster.group.id, LogId::ORIGIN), ids.into_iter().collect());
             }
             _ => {}

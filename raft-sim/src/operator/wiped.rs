@@ -2,9 +2,10 @@
 //! reinstallation. Such a node must not vote, because the membership records its former
 //! incarnation. The operator removes it, and sometimes adds it again under the same ID.
 //!
-//! A group can be bootstrapped only with the agreement of every initial member, so empty ones cannot bootstrap it a
-//! second time. Therefore disks may also be emptied during the bootstrap. Beyond the contract, this may even happen
-//! to a majority, if the operator replaces a machine before the last one is back.
+//! A group can be bootstrapped only with the agreement of every initial member, so empty ones
+//! cannot bootstrap it a second time. Therefore disks may also be emptied during the bootstrap. In
+//! runs that exceed what Raft tolerates (`Mishaps::is_beyond_contract`), this may even happen to a
+//! majority, if the operator replaces a machine before the last one is back.
 
 use std::collections::VecDeque;
 
@@ -26,7 +27,8 @@ impl Operator {
     pub(super) fn come_back_empty(&self, cluster: &mut Cluster, id: NodeId, is_added_again: bool) {
         let after = self.new_disk_takes();
         // An initial member that starts with its old configuration tries to bootstrap the group
-        // again. A single one would succeed, because it needs no other vote.
+        // again. A sole initial member would succeed, because it needs no other vote, so it loses
+        // that configuration.
         let bootstraps_again = self.wipes.coin() && cluster.plan.nodes > 1;
         let is_lone = cluster.is_lone(id);
         for node in cluster.nodes_on(id) {
@@ -72,7 +74,8 @@ impl Operator {
             let change = match (membership.contains(id), is_added_again) {
                 (false, true) => change.add_voter(id, cluster.address(id)),
                 (true, true) if self.lets_wiped_heal => continue,
-                // An incarnation that was not recorded before is recorded now.
+                // No former incarnation is recorded, so the leader records the new one without a
+                // removal.
                 (true, true) if membership.incarnation(id).is_none() => continue,
                 (true, true) => change.remove(id),
                 (_, false) => continue,
@@ -88,8 +91,9 @@ impl Operator {
         Ok(false)
     }
 
-    /// The order in which the machines are replaced by empty ones, until no disk remains with which the group
-    /// began. That happens in one run in three in which disks are lost, and in each run beyond the contract.
+    /// The order in which the machines are replaced by empty ones, until no disk remains with which
+    /// the group began. That happens in one run in three in which disks are lost, and in each run
+    /// that exceeds what Raft tolerates.
     pub(super) fn rolling_order(plan: &Plan) -> VecDeque<NodeId> {
         let (mut chance, initial_voters) =
             (Chance::new(plan.seed, Stream::RollingOrder), plan.nodes);
