@@ -35,7 +35,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 const RECOVERY_MAX: Duration = Duration::from_secs(4);
 const HALF_OF_BURST: Duration = Duration::from_secs(6);
 
-/// Three servers without faults or clients of the plan.
+/// The plan of such a run: three servers, no faults, and none of the ordinary clients.
 pub(crate) fn plan(seed: u64, layout: Layout) -> (Plan, Hosting) {
     let mut plan = Plan::light(seed);
     plan.clients = 0;
@@ -94,7 +94,7 @@ fn disturb(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     Ok(())
 }
 
-/// Checks that few proposals wait, in the log or before it.
+/// Checks that few proposals still wait, either in the leader's log or as unanswered calls.
 fn has_recovered(cluster: &Cluster, cost: Duration) -> CheckResult {
     let backlog = cluster.newest_leader().map(|leader| {
         let status = leader.status();

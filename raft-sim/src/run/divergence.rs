@@ -15,8 +15,9 @@ use crate::rng::Chance;
 use crate::world::Cluster;
 
 const PROPERTY: &str = "a diverged member is reported and contained";
-/// A leader may hand over to a member of a higher priority, or send a snapshot, during a verification. And a member has no
-/// digest while it tries to keep a copy.
+/// How often a verification is tried. One may be incomplete because the leader transfers its
+/// leadership or sends a snapshot meanwhile, or because a member has no digest while it tries to
+/// save a copy of its state.
 const ATTEMPTS: usize = 5;
 
 pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
@@ -144,7 +145,7 @@ fn find_on_schedule(cluster: &mut Cluster, odd: NodeId) -> CheckResult {
     })
 }
 
-/// The first verification that compares all members.
+/// Repeats a verification until one has compared all members, and returns that one.
 fn verify(cluster: &mut Cluster) -> Result<Verification, Broken> {
     let within = TIMEOUTS / 3 * cluster.plan.config.election_timeout;
     let mut failures = Vec::new();

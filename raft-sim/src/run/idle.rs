@@ -17,7 +17,7 @@ const PROPERTY: &str = "an idle group knows what is committed";
 /// The number of election timeouts in which a member must learn of a commit, in addition to the time to
 /// apply it.
 const TIMEOUTS: u32 = 10;
-/// The number of the first client that reads at the end.
+/// The client number of the first of this phase's readers, above those of the ordinary clients.
 pub(super) const READERS: u64 = 1_000;
 
 /// Stops the clients, restarts one member or all, and checks that the group catches up and answers

@@ -49,7 +49,7 @@ pub(super) fn run_lasting_fault_phase(cluster: &mut Cluster) -> Result<bool, Bro
         cluster.run_until(cluster.now + timeout)?;
     }
 
-    // This happens in place of broken links.
+    // Sometimes keep the preferred node's state machine busy, instead of breaking links.
     if chance.below(3) == 0
         && let Some(wanted) = wanted.filter(|wanted| *wanted != leader)
         && let Some(node) = cluster.group.nodes.get_mut(&wanted)

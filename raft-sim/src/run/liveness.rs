@@ -15,7 +15,8 @@ use crate::world::Cluster;
 
 /// The number of election timeouts in which a healed cluster must elect a leader, catch up, and answer.
 const RECOVERY_TIMEOUTS: u32 = 60;
-/// The longest wait for a cluster that need not recover. Its hosts may campaign for the whole time, which costs many events.
+/// The longest wait for a cluster whose faults have exceeded what Raft tolerates, so that it need
+/// not recover. Its hosts may campaign for the whole time, which costs many events.
 const UNPROMISED_MAX: Duration = Duration::from_secs(300);
 
 /// Ends the faults, and checks the recovery. Then the target group is in focus, and has applied a new entry everywhere.
@@ -24,7 +25,8 @@ pub(super) fn heal(cluster: &mut Cluster, chance: &mut Chance) -> Result<bool, B
     cluster.end_faults()?;
     // Messages that were delayed before may still arrive.
     let calm_at = cluster.now + 10 * cluster.plan.config.election_timeout + Duration::from_secs(4);
-    // The clients of lone nodes usually go on. Hosts must not wait for a client, because their idle groups have no timers.
+    // Hosts must recover without any client, because their idle groups have no timers. Lone nodes
+    // are checked that way in one run in four.
     let settles = cluster.hosting.has_hosts() || chance.below(4) == 0;
     if settles && !cluster.plan.mishaps.is_beyond_contract {
         cluster.are_clients_silent = true;
@@ -54,7 +56,8 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let goal = before.next();
     let began = cluster.now;
 
-    // Each of these disks was replaced by a node, or an incarnation, that has to catch up first.
+    // Allow more time for each lost or replaced disk, because a new node or incarnation has to
+    // catch up.
     let renewed = cluster
         .group
         .nodes
@@ -73,7 +76,8 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let time_limit_for = |committed| timeouts + (1 + lost) * catching_up(committed);
     let mut time_limit = time_limit_for(goal);
 
-    // The timeout grows with the progress. The padding of a restore can leave thousands of entries to commit.
+    // The time limit grows as the group makes progress, up to a cap. Restoring a backup can pad the
+    // log with thousands of entries that remain to be committed.
     let first_ends = log_ends(cluster);
     let longest = first_ends.values().copied().fold(goal, LogIndex::max);
     let most = 5 * time_limit_for(longest);
@@ -84,7 +88,8 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
 
         // The clients go on writing, and a follower that catches up needs their entries as well.
         let mut reached = cluster.group.checks.committed();
-        // A backlog of an earlier term is committed only when a quorum has all of it (thesis §3.6.2).
+        // A growing log counts as progress too, because a backlog of an earlier term is committed
+        // only when a quorum has all of it (thesis §3.6.2).
         for (id, end) in log_ends(cluster) {
             let end = end.min(longest);
             if first_ends.get(&id).is_none_or(|first| *first < end) {
@@ -113,7 +118,8 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
         .group
         .futures
         .all_end(cluster.now, request_timeout(cluster))?;
-    // The only write may have come at the last moment, or may come during this wait.
+    // The only write may have come at the last moment, or may come during this wait. Give it time
+    // to be answered.
     let was_idle = cluster.group.clients.asked == asked;
     cluster.run_until(cluster.now + answer_timeout(cluster))?;
     if was_idle && cluster.group.clients.asked > asked {
@@ -123,7 +129,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     if have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
         return Ok(());
     }
-    // The clients may have no more requests for a long time.
+    // If no client has sent the leader a write, no new entry can be expected.
     let is_idle = cluster.group.clients.asked == asked && is_everyone_answered(cluster);
     if is_idle && have_all_applied(cluster, before) {
         return Ok(());
@@ -147,7 +153,8 @@ fn log_ends(cluster: &Cluster) -> BTreeMap<NodeId, LogIndex> {
     ends.collect()
 }
 
-/// The time in which a member gets the log through an index, on the links as they are now.
+/// Returns a function for the time that a member needs to receive the log through an index, on the
+/// links as they are now.
 pub(super) fn time_to_catch_up(cluster: &Cluster) -> impl Fn(LogIndex) -> Duration + use<> {
     // With the smallest limits, a follower that is behind catches up by one entry in each round trip.
     let round_trip = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
@@ -157,7 +164,7 @@ pub(super) fn time_to_catch_up(cluster: &Cluster) -> impl Fn(LogIndex) -> Durati
     move |last| u32::try_from(last.minus(jumped).get()).unwrap_or(u32::MAX) * round_trip + sending
 }
 
-/// Whether all members of the goal have applied everything through this entry.
+/// Whether no member is under repair, and all have applied the log through `goal`.
 fn have_all_applied(cluster: &Cluster, goal: LogIndex) -> bool {
     !cluster.is_any_repairing() && cluster.is_applied_everywhere(goal)
 }

@@ -225,7 +225,8 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
             0 if cluster.group.user_machines.is_none() => {
                 serve_during_a_fault(cluster, &mut chance)?;
             }
-            // A plan without crashes may be meant to be gentle.
+            // Repeat faults only if the first round had crashes, because a plan without any may be
+            // meant to be gentle.
             1 | 2 if had_crashes => repeat_faults(cluster, &mut chance, think)?,
             3 if had_crashes && cluster.group.user_machines.is_none() => {
                 make_mistakes(cluster, &mut chance, think)?;

@@ -22,7 +22,7 @@ pub(super) fn run_outage_phase(cluster: &mut Cluster, chance: &mut Chance) -> Ch
         return Ok(());
     };
     match chance.below(6) {
-        // A lone node can neither be drained, nor has it other groups.
+        // The first two cases need hosts: a lone node cannot be drained, and has no other groups.
         0 if !cluster.is_lone(victim) => drain(cluster, victim)?,
         1 | 2 if cluster.hosting.has_hosts() && cluster.group.user_machines.is_none() => {
             hang(cluster, chance)?;
@@ -33,7 +33,8 @@ pub(super) fn run_outage_phase(cluster: &mut Cluster, chance: &mut Chance) -> Ch
     settle(cluster)
 }
 
-/// Each group with a quorum without this server must be led, and then serve its clients.
+/// Crashes a server or cuts its links. Each group that has a quorum without it must elect a leader,
+/// and then serve its clients.
 fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> CheckResult {
     let groups = cluster.groups_where(|cluster| {
         let membership = cluster.group.membership();

@@ -18,7 +18,7 @@ use crate::world::{Cluster, Rigor};
 
 /// The steps of a core that a recovery may take for each replica. Most take 10 to 30.
 const STEPS_MAX: u64 = 250;
-/// The election timeouts that it may take beside the time for those steps.
+/// The election timeouts that a recovery may take, in addition to the time for those steps.
 const TIMEOUTS_MAX: u32 = 60;
 
 /// Three hosts without faults. Their batches are scaled down with the number of groups, and their steps take longer.
@@ -26,7 +26,7 @@ pub(crate) fn plan(seed: u64) -> (Plan, Hosting) {
     let mut plan = Plan::light(seed);
     plan.clients = 0;
     plan.length = Duration::ZERO;
-    // A connection keeps its messages in order.
+    // A constant latency keeps messages in order, as a connection does.
     plan.latency = (Duration::from_millis(1), Duration::from_millis(1));
     plan.sync = (Duration::ZERO, Duration::from_millis(3));
     let mut hosting = Hosting::plain(Layout::Hosted);
@@ -69,9 +69,10 @@ fn create_groups(cluster: &mut Cluster) -> CheckResult {
         cluster.add_group(NodeId::new(1), voters.clone());
     }
     cluster.each_group(|cluster| {
-        // Without priorities, whose transfers would be further work.
+        // Reset the membership to drop random priorities, whose leadership transfers would add
+        // work.
         cluster.group.initial = voters.clone().into();
-        // The other checks assume that input is handled when it arrives.
+        // The checks above this level assume that input is handled as soon as it arrives.
         cluster.group.rigor = Rigor::Safety;
         let creator = cluster
             .any_node(cluster.group.id.get())
@@ -109,7 +110,7 @@ fn await_recovery(cluster: &mut Cluster, step_time: Duration) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
     let steps_of_host = STEPS_MAX * cluster.hosting.groups;
     let steps_max = cluster.report.steps + 3 * steps_of_host;
-    // Most steps have an input, which takes as long.
+    // Double the time, because most steps follow an input, which costs as much as a step.
     let work = 2 * step_time * u32::try_from(steps_of_host).unwrap_or(u32::MAX);
     let deadline = cluster.now + work + TIMEOUTS_MAX * timeout;
 

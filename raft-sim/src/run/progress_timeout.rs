@@ -21,12 +21,15 @@ pub(super) fn recovery_timeouts(cluster: &Cluster) -> u32 {
 pub(super) struct ProgressTimeout {
     /// The end of the longest log of each group when the wait began. Later entries are no progress: elections add them too.
     backlog: BTreeMap<GroupId, LogIndex>,
-    /// How far each replica has come in it. This only grows, so the wait is bounded.
+    /// How much of that backlog each replica has in its log. This only grows, so the wait is
+    /// bounded.
     reached: BTreeMap<(GroupId, NodeId), LogIndex>,
-    /// The same for the state machine of each start, which applies the log again.
+    /// How much of it each state machine has applied, per start of its replica, because a restart
+    /// applies the log again.
     applied: BTreeMap<(GroupId, NodeId, u64), LogIndex>,
+    /// The election timeouts without progress so far.
     waited: u32,
-    /// The time that is left for snapshots on their way.
+    /// The remaining time for which a snapshot transfer counts as progress.
     for_snapshots: Duration,
 }
 

@@ -29,10 +29,12 @@ pub(super) fn repeat_faults(
     run_with_faults(cluster, chance)?;
 
     let mut forced = None;
-    // The reference for a user's state machine cannot forget what it has applied.
+    // No disaster with a user's state machine, because the reference machine that checks it cannot
+    // forget applied entries.
     if cluster.group.user_machines.is_none() && !cluster.group.is_to_be_destroyed() {
         match chance.below(4) {
-            // Only a lone node has an initial state. A hosted group gets a backup through its log.
+            // Only lone nodes can bootstrap from a backup. A hosted group restores a backup through
+            // its log.
             2 if !cluster.hosting.has_hosts() => restore_into_new_group(cluster, chance)?,
             3 if !cluster.hosting.has_hosts() => {}
             _ => {
@@ -53,7 +55,8 @@ pub(super) fn repeat_faults(
     })
 }
 
-/// As [`repeat_faults`], with reverted machines and settings that differ among the nodes.
+/// As [`repeat_faults`], but the added faults revert disks to earlier images and give the nodes
+/// conflicting settings.
 pub(super) fn make_mistakes(
     cluster: &mut Cluster,
     chance: &mut Chance,

@@ -25,11 +25,13 @@ use crate::world::{Cluster, Happening};
 
 const EQUAL: &str = "the replicas become equal";
 
-/// The election timeouts that a wait may take. A host pauses for hundreds of times as long as its last comparison.
+/// The election timeouts that a wait may take. They are many, because a host pauses between
+/// comparisons for hundreds of times as long as the last one took.
 const TIMEOUTS_MAX: u32 = 6_000;
 /// The election timeouts for which all members may be out of service, and in which they must resume without their leader.
 const OUTAGE_TIMEOUTS: u32 = 200;
-/// After the faults, a group that still differs gets a command at the first of these intervals, and a verification at the second.
+/// After the faults, a group that still differs gets a command every `WRITE_TIMEOUTS` election
+/// timeouts, and a verification every `VERIFY_TIMEOUTS`.
 const WRITE_TIMEOUTS: u32 = 20;
 const VERIFY_TIMEOUTS: u32 = 200;
 
@@ -63,7 +65,7 @@ pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
     }
     run_idle_phase(cluster)?;
 
-    // New processes have no pauses left from the faults.
+    // Restart all nodes, to clear the long pauses between comparisons that the faults have caused.
     restart_all(cluster);
     await_full_commit(cluster, "a restart")?;
     if cluster.members().len() == 1 || cluster.has_mixed_versions() {
@@ -76,8 +78,9 @@ pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// A comparison that a fault has delayed may postpone the next one for hours, so an operator helps after a while. Returns
-/// false if the group needs a recovery.
+/// Waits until all members have the same state. A comparison that a fault has delayed may postpone
+/// the next one for hours, so the operator also requests some. Returns false if the group needs a
+/// forced recovery.
 fn become_equal(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut waited = 0;
     wait(cluster, EQUAL, TIMEOUTS_MAX, |cluster| {
@@ -95,7 +98,8 @@ fn become_equal(cluster: &mut Cluster) -> Result<bool, Broken> {
             write_at_leader(cluster)?;
         }
         if found.is_some() && waited % VERIFY_TIMEOUTS == 0 {
-            // Nothing is healed until a rollout has ended, and any start may bring the newer program.
+            // Nothing is healed during a rolling upgrade. Restart all nodes, because each start may
+            // bring the newer program.
             if cluster.has_mixed_versions() {
                 restart_all(cluster);
             }

@@ -29,7 +29,8 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
     while cluster.now < end {
         write_at_leader(cluster)?;
         cluster.run_until(cluster.now + timeout / 4)?;
-        // Only commands change the hash, so the empty entries of elections are no service.
+        // Only commands change the hash, so the empty entries of new leaders do not count as
+        // progress.
         let (applied, hash) = state_of_leader(cluster);
         if applied > served.0 && hash != served.1 {
             (served, served_at) = ((applied, hash), cluster.now);

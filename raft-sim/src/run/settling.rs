@@ -1,8 +1,9 @@
 //! Checks that the cluster recovers without any client. An idle group on a host has no timers, so a
 //! missed wake-up would leave it stuck until the next request.
 //!
-//! After the last fault the clients stop. Every group must become complete, and every host must
-//! then fall idle and give back its resources.
+//! After the last fault the clients stop. Every group must become *complete* (it has a leader, a
+//! settled membership, and members that have applied everything), and every host must then fall
+//! idle and give back its resources.
 
 use raft_core::host::HostStatus;
 use raft_core::id::{GroupId, NodeId};
@@ -18,9 +19,10 @@ use crate::world::{Cluster, FIRST_GROUP};
 const IDLE_TIMEOUTS: u32 = 13;
 /// The election timeouts in which they must become idle. A host repeats a failed start or deletion after up to a minute.
 const BACKOFF_TIMEOUTS: u32 = 300;
-/// A leader passes over a preferred voter that has often failed for at most this long, and keeps its timer meanwhile.
+/// The most election timeouts for which a leader postpones a transfer to a higher-priority voter
+/// after repeated failures. Its timer runs meanwhile, so the group is not idle.
 const PREFERRED_TIMEOUTS: u32 = 650;
-/// The number of a client that does nothing else.
+/// The client number for the reads of `force_heartbeats`, which no other client has.
 const READER: u64 = 999;
 
 /// Silences the clients, and runs until nothing is amiss and no group has sent or written anything for a while.
@@ -72,7 +74,8 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
     })
 }
 
-/// Counts an election timeout in which a group is not complete, unless a replica waits for its state machine.
+/// Counts one election timeout against `time_limit` if any group is not complete. A group is
+/// excused while a host retries after a simulated failure of its state machine.
 fn recovers_in_time(cluster: &mut Cluster, time_limit: &mut ProgressTimeout) -> CheckResult {
     let incomplete = cluster.groups_where(|cluster| {
         let has_failed = |id: &NodeId| {
@@ -117,7 +120,8 @@ fn preferred_timeouts(cluster: &Cluster) -> u32 {
     u32::from(has_preferred_voters) * PREFERRED_TIMEOUTS
 }
 
-/// The messages and the writes of each server. A group with a lone node never stops its heartbeats.
+/// The numbers of messages and writes of each server. The messages of a group with a lone node are
+/// left out, because it never stops its heartbeats.
 fn work_done(cluster: &mut Cluster) -> Vec<(u64, u64)> {
     let excused = u64::from(cluster.focused(FIRST_GROUP, |cluster| cluster.has_lone_nodes()));
     let done = cluster.servers.keys().filter_map(|id| {
@@ -128,7 +132,8 @@ fn work_done(cluster: &mut Cluster) -> Vec<(u64, u64)> {
     done.collect()
 }
 
-/// An idle leader has withheld nothing: a round of heartbeats, which a read forces, changes no replica and no disk.
+/// Checks that idle leaders have nothing left to tell their followers. A read forces a round of
+/// heartbeats, which must change no replica and no disk.
 fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     // A group with a lone node has sent its heartbeats all the time.
     let idle = cluster.groups_where(|cluster| !cluster.has_lone_nodes());
@@ -145,7 +150,8 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     }
     cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
 
-    // The schedule may begin a comparison at any time, and its fsyncs count for every group of the host.
+    // Skip the check if a scheduled digest comparison has begun meanwhile, because its fsyncs count
+    // for every group of the host.
     if comparisons(cluster) != compared {
         return Ok(());
     }
@@ -159,7 +165,7 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// The entries of comparisons that the replicas of all groups have written.
+/// The number of entries that the replicas of all groups have written for digest comparisons.
 fn comparisons(cluster: &Cluster) -> u64 {
     let groups = cluster.groups();
     groups.map(|group| group.healings.entries_written).sum()
@@ -212,7 +218,8 @@ fn remains(cluster: &Cluster) -> Option<String> {
             "host {id} keeps a replica, of {membership}, destroyed: {destroyed:?}"
         ));
     }
-    // A crash may undo a creation.
+    // A group without a leader so far and without replicas is fine, because a crash may undo its
+    // creation.
     let exists = !group.is_to_be_destroyed() && (group.checks.has_begun() || !holders.is_empty());
     exists.then(|| cluster.flaw()).flatten()
 }
@@ -231,14 +238,16 @@ fn work_of_group(cluster: &Cluster) -> Option<String> {
         if node.is_taking_snapshot(replica) {
             return Some(format!("node {id} takes a snapshot"));
         }
-        // A group with a lone node always has timers. But a leader that is to yield to a preferred voter has work.
+        // A group with a lone node always has timers, so they prove nothing. There, only a pending
+        // transfer to a higher-priority voter counts as work.
         let has_work = match cluster.has_lone_nodes() {
             true => {
                 let members = replica.raft().membership();
                 let is_better = |voter: &NodeId| members.priority(*voter) > members.priority(*id);
                 cluster.leads(*id) && members.voters().iter().any(is_better)
             }
-            // The pauses between comparisons grow to a day. `self_healing` waits for the last one.
+            // Ignore the timer of the next digest comparison, which may be a day away. The runs of
+            // `self_healing.rs` wait for it.
             false => replica.deadline() != comparison_due(replica),
         };
         has_work.then(|| format!("node {id} has a deadline"))
@@ -260,7 +269,7 @@ fn work_of_server(cluster: &Cluster, id: NodeId) -> Option<String> {
     }
 }
 
-/// The permits, memory or log space that a calm host has not given back.
+/// The campaign permits, memory or log space that an idle host has not released, if any.
 fn kept_resources(cluster: &Cluster, id: NodeId, status: &HostStatus) -> Option<String> {
     let nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
     let entries = nodes.flat_map(|node| &node.disk.durable().entries);

@@ -17,7 +17,8 @@ use crate::world::Cluster;
 
 const PROPERTY: &str = "a connected quorum elects a leader, however slow its disks are";
 
-/// An election and a commit take up to eight fsyncs in a row, and votes may split.
+/// The number of slow fsyncs that the time limit allows for. An election and a commit take up to
+/// eight in a row, and votes may split.
 const SYNCS_MAX: u32 = 40;
 
 /// Leaves only a quorum running, of which some or all disks are slow. They may also exceed `disk_stall_timeout`.

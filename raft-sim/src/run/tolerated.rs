@@ -97,7 +97,8 @@ fn shorten_timeouts(cluster: &mut Cluster) -> CheckResult {
     keeps_working(cluster, ELECTION_TIMEOUTS)
 }
 
-/// A later write would make up for a lost message, so each write is the last one until all members have applied it.
+/// Loses one message of each of several writes. A later write would hide the loss, so the next one
+/// waits until all members have applied the last.
 fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let loss = Rc::new(SingleLoss::default());
     cluster.add_fault(loss.clone());

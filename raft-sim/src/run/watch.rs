@@ -13,7 +13,9 @@ use raft_core::time::Timestamp;
 use crate::check::{CheckResult, broken};
 use crate::world::Cluster;
 
-/// For a replica and a member that it relies on, in a term: the time since which that member does not agree.
+/// The stale delegations, each with the time since which it is stale. A replica *delegates* its
+/// heartbeats with a peer to the hosts. That is stale while the peer is unreachable, or has a
+/// different term or leader. The key is the group, the replica, the peer and the replica's term.
 type StaleDelegations = BTreeMap<(GroupId, NodeId, NodeId, Term), Timestamp>;
 
 /// Makes the checks once in each election timeout, for the rest of the run.
@@ -31,13 +33,15 @@ pub(super) fn watch_hosts(cluster: &mut Cluster, known: StaleDelegations) {
     });
 }
 
-/// The longest time for which a replica may rely on a member that does not agree, while its own host runs.
+/// The longest time for which a delegation may stay stale while the replica's own host runs.
 fn delegation_bound(cluster: &Cluster) -> Duration {
     let hosting = &cluster.hosting;
     let groups = cluster.group_ids().count();
-    // Old heartbeats may still count. Each window of notices may take two timeouts, and each round of a sweep one.
+    // Delayed heartbeats may still arrive, and count. The limit below also grows with the groups:
+    // each window of notices between two hosts may take two timeouts, and each round of a host's
+    // sweep over its replicas one.
     let late = if cluster.plan.long_delay > 0 { 10 } else { 0 };
-    // A link whose last heartbeat was late waits longer for the next one.
+    // After a late heartbeat, a host suspects overload and waits longer for the next one.
     let overload = 10;
     let timeouts = 4
         + overload
@@ -47,7 +51,8 @@ fn delegation_bound(cluster: &Cluster) -> Duration {
     u32::try_from(timeouts).unwrap_or(u32::MAX) * cluster.plan.config.election_timeout
 }
 
-/// No delegation outlives its bound.
+/// Checks that no delegation stays stale for too long. `known` is the result of the last check, and
+/// `stale` receives that of this one.
 fn check_delegations(
     cluster: &Cluster,
     known: &StaleDelegations,

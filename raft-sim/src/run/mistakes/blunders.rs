@@ -35,7 +35,7 @@ pub(super) struct Blunders {
 /// An action on one host, for the group in focus.
 type Deed = fn(&Blunders, &mut Cluster, NodeId) -> CheckResult;
 
-/// The work of every run, with its rate for each millisecond, in a million.
+/// The correct actions that every run has, each with its rate per million milliseconds.
 const ROUTINE: [(Deed, u64); 3] = [
     (Blunders::create_once, 10_000),
     (Blunders::write, 15_000),
@@ -84,7 +84,8 @@ impl Blunders {
         }
     }
 
-    /// Sometimes the operator repeats the command, here or elsewhere, or kills the host while it works.
+    /// Sends a command to a host. Sometimes the operator then repeats it, on this host or a
+    /// different one, or kills the host while it works.
     fn send(&self, cluster: &mut Cluster, id: NodeId, command: Command) -> CheckResult {
         self.console.send(cluster, id, &command)?;
         let console = self.console.clone();
@@ -173,7 +174,8 @@ impl Blunders {
         self.send(cluster, id, Command::Discard)
     }
 
-    /// In half of the cases the operator has meant a different group, and wants this one back.
+    /// Destroys the group. In half of the cases the operator meant a different group, and later
+    /// wants this one back.
     fn destroy(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         if self.chance.coin() {
             self.console.unwanted.borrow_mut().insert(cluster.group.id);
@@ -213,7 +215,8 @@ impl Blunders {
         }
     }
 
-    /// Half of the operators then run the script that has created the groups.
+    /// Empties a host's disk. Half of the time the operator then creates all groups again, as a
+    /// setup script would.
     fn wipe(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         cluster.note(id, "disks wiped");
         cluster.crash(id);
@@ -240,7 +243,8 @@ impl Blunders {
         cluster.start(id)
     }
 
-    /// Backs the disk of a host up before the groups grow, or puts that backup in its place.
+    /// The first call takes an image of a host's disk, and adds a voter to every group so that the
+    /// image becomes outdated. The next call puts the image back.
     fn use_old_disk(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         let Some(mut images) = self.images.borrow_mut().remove(&id) else {
             let images = cluster

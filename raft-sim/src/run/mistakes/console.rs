@@ -1,5 +1,6 @@
 //! The operator's only access to the hosts in runs with mistakes: their public lists of groups and
-//! copies, and their commands. It also checks that every command gets an answer.
+//! of *copies* (replicas that a host has set aside instead of erasing them), and their commands. It
+//! also checks that every command gets an answer.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +54,8 @@ impl Console {
             };
             view.replicas
                 .extend(host.summary(group).map(|summary| (id, summary)));
-            // An incomplete copy would get an incarnation that no seed determines.
+            // Skip incomplete copies: bringing one back would draw a random incarnation, which no
+            // seed determines.
             let copies = host
                 .list_copies(0)
                 .into_iter()
@@ -121,7 +123,7 @@ impl Console {
             match call.answer.try_recv() {
                 Ok(Err(GroupError::TimedOut(_))) => broken("every call ends", call.description)?,
                 Err(TryRecvError::Empty) => self.calls.borrow_mut().push(call),
-                // A crash closes the connection.
+                // The call was answered, or a crash has closed its channel.
                 Ok(_) | Err(TryRecvError::Closed) => {}
             }
         }

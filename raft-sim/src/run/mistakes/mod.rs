@@ -30,14 +30,16 @@ use crate::plan::hosting::{Hosting, Layout};
 use crate::rng::{Chance, Stream};
 use crate::world::Cluster;
 
-/// The election timeouts for which the operator waits before each attempt. A leader repeats an invitation after 10.
+/// The election timeouts that the operator waits before each attempt to fix the groups. That is
+/// longer than the 10 after which a leader invites a host again to create its replica.
 const ATTEMPT_TIMEOUTS: u32 = 13;
 /// After so many attempts the operator gives a group up.
 const ATTEMPTS_MAX: u32 = 5;
-/// The further attempts in which the remains of such a group must go.
+/// The further attempts within which all replicas of such a group must be erased.
 const CLEANUP_ATTEMPTS: u32 = 3;
 
-/// Crashes, partitions and lost messages, and limits that delay no recovery.
+/// The plan of such a run: crashes, partitions and lost messages, and no limits that would delay a
+/// recovery.
 pub(crate) fn plan(seed: u64) -> (Plan, Hosting) {
     let mut chance = Chance::new(seed, Stream::MistakesPlan);
     let mut plan = Plan::light(seed);

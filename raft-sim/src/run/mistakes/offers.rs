@@ -19,8 +19,10 @@ impl Offers {
         *end = last.max(*end);
     }
 
-    /// Whether `id` is one of `voters`, and was offered a snapshot past `committed` in which neither it nor most of them vote.
-    /// Such a snapshot may be that of a fork which has added `id` again as a learner, so no membership need have removed it.
+    /// Whether an offered snapshot leaves `id` out: `id` is one of `voters`, and the snapshot ends
+    /// after `committed` and has neither `id` nor most of `voters` among its voters. The snapshot
+    /// may come from a forked history that has `id` as a learner, so there may be no membership
+    /// that removes `id`.
     pub(super) fn leave_out(
         &self,
         id: NodeId,

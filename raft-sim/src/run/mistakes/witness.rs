@@ -26,13 +26,13 @@ use crate::world::{Cluster, DestroyState, Fault, Occasion, Rigor};
 /// An operator's command to a host, for one group.
 #[derive(Clone, Debug)]
 pub(super) enum Command {
-    /// With the label and the initial members.
+    /// Creates the group, with this label and these initial members.
     Create(&'static str, Arc<Membership>),
     Restart,
     Discard,
     Erase,
     Destroy,
-    /// With the number of the copy.
+    /// Brings back the replica from the set-aside copy with this number.
     BringBack(u64),
 }
 
@@ -44,20 +44,22 @@ pub(super) struct Witness {
 #[derive(Default)]
 struct GroupFacts {
     replicas: BTreeMap<NodeId, ReplicaFacts>,
-    /// Every membership in any history.
+    /// Every membership entry of every fork of the history, by the entry's ID and checksum.
     memberships: BTreeMap<(LogId, u32), Arc<Membership>>,
     offers: Offers,
     /// Whether any host, even a former member, was asked to destroy the group.
     was_asked_to_destroy: bool,
-    /// The process that has bootstrapped the group, and the time.
+    /// The host that has bootstrapped the group, the number of its process, and the time.
     bootstrap: Option<(NodeId, u64, Timestamp)>,
     /// Whether that process has had the time to record the bootstrap in its catalog.
     is_bootstrap_recorded: bool,
 }
 
-/// The facts about one incarnation within one process, whose copies are in memory.
+/// What is known about one replica during one process of its host. A crash resets it, because the
+/// host's set-aside copies are kept in memory.
 #[derive(Default)]
 struct ReplicaFacts {
+    /// The number of the host's process.
     start: u64,
     incarnation: Incarnation,
     /// Its last entry that is committed and stored.
@@ -65,16 +67,20 @@ struct ReplicaFacts {
     /// The entry of the last membership that it has applied.
     membership_at: LogId,
     knows_its_removal: bool,
-    /// The time for which it has run while no other disk had that entry.
+    /// How long the replica has been running with the only copy of the entry `committed`.
     sole_copy_for: Duration,
     is_corrupt: bool,
-    /// Whether a leader has had a quorum since it is corrupt.
+    /// Whether a quorum of the group has been running at some time since the replica became
+    /// corrupt.
     was_dispensable: bool,
+    /// Whether the operator has sent a command that may delete the replica.
     may_be_deleted: bool,
+    /// Whether the operator has asked to erase it, which permits losing the last copy of an entry.
     may_be_erased: bool,
     /// Whether its host has a pending call of `destroy`.
     destroys: bool,
-    /// The time since which it leads, and does not report a member with a different bootstrap id.
+    /// Since when it has been leading without reporting a member that comes from a different
+    /// bootstrap.
     conflicts_since: Option<Timestamp>,
 }
 
@@ -82,7 +88,7 @@ struct ReplicaFacts {
 const DELAY_MAX: Duration = Duration::from_secs(1);
 /// The time between two looks at the replicas.
 const LOOK_PAUSE: Duration = TICK.saturating_mul(5);
-/// The election timeouts for which a finding may lag behind its cause.
+/// The election timeouts within which a leader's status must report such a conflict.
 const REPORT_TIMEOUTS: u32 = 12;
 
 impl Witness {
@@ -147,7 +153,8 @@ impl Witness {
         }
     }
 
-    /// A sole initial voter that loses its files bootstraps again, unless its catalog has recorded the first time.
+    /// Notes that a replica's files are removed. If its host created the group and may not have
+    /// recorded that in its catalog, it may bootstrap again, which forks the history.
     pub(super) fn note_removed_files(&self, cluster: &mut Cluster, id: NodeId) {
         let groups = self.groups.borrow();
         let is_recorded = groups
@@ -225,7 +232,8 @@ impl GroupFacts {
             };
             self.memberships
                 .insert((entry.id(), entry.link().checksum), membership.clone());
-            // A former member that is added again before it has given up destroys the group rightly.
+            // If a former member is added again while its `destroy` call is pending, it may rightly
+            // destroy the group.
             let is_back = |(id, replica): (&NodeId, &ReplicaFacts)| {
                 replica.destroys
                     && membership.contains(*id)
@@ -255,8 +263,8 @@ impl GroupFacts {
                     .leave_out(id, replica.committed.id.index, own.voters())
             });
 
-        // A former member's request to destroy counts for a replica that does not know of the
-        // removal.
+        // A former member's `destroy` call may rightly delete any replica that is not a current
+        // member.
         let is_current = !is_forked(cluster)
             && cluster.group.membership().incarnation(id) == Some(replica.incarnation);
         let is_destroyed =
@@ -287,7 +295,8 @@ impl GroupFacts {
     ) -> CheckResult {
         let entry = replica.committed;
 
-        // The other copies may be lost after the host has got its evidence.
+        // The other copies may have been lost just after the host learned of them, so a short time
+        // as the only copy is excused.
         let had_others = replica.sole_copy_for <= DELAY_MAX || replica.knows_its_removal;
         let is_given_up = replica.may_be_erased
             || self
@@ -366,6 +375,7 @@ fn is_forked(cluster: &Cluster) -> bool {
     cluster.group.rigor == Rigor::Forked
 }
 
+/// Marks the group as one that may rightly be destroyed.
 fn doom(cluster: &mut Cluster) {
     cluster.group.destroy_state = Some(DestroyState::Unsure);
 }
@@ -411,7 +421,8 @@ fn is_majority(voters: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bo
     2 * voters.iter().filter(|id| counts(**id)).count() > voters.len()
 }
 
-/// A member that a leader reaches, and that runs a group with a different bootstrap id, unless the leader reports that.
+/// A member of the leader `id` that comes from a different bootstrap, if the leader's status does
+/// not report that conflict. Only checked after the faults have ended.
 fn unreported_conflict(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
     let leads = is_forked(cluster) && cluster.leads(id) && !cluster.faults_go_on();
     let own = cluster.raft(id).filter(|_| leads)?.membership();
@@ -426,7 +437,8 @@ fn unreported_conflict(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
     (!summary.health.findings.contains(&Finding::Conflict)).then_some(peer)
 }
 
-/// A group in which the hosts find no problem has a vote for each voter, and one bootstrap id.
+/// Checks a group whose status shows no problem: every voter must be running, come from the
+/// leader's bootstrap, and have its incarnation recorded.
 pub(super) fn status_hides_nothing(cluster: &Cluster) -> CheckResult {
     let Some((_, led)) = cluster.led_membership() else {
         return Ok(());
@@ -446,7 +458,8 @@ pub(super) fn status_hides_nothing(cluster: &Cluster) -> CheckResult {
     }
 }
 
-/// The advice may fail only for a group that was destroyed, has forked, or has lost its quorum.
+/// Checks that the operator may give this group up. The status's advice may fail only for a group
+/// that was destroyed, has forked, or has lost its quorum.
 pub(super) fn may_be_given_up(cluster: &Cluster) -> CheckResult {
     let group = &cluster.group;
     let has_quorum = |membership: &Arc<Membership>| {
