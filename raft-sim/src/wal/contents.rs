@@ -23,7 +23,7 @@ pub(super) struct Contents {
     pub(super) stable: BTreeMap<StableKey, Vec<u8>>,
     pub(super) purged: ChainLink,
     entries: Vec<Entry>,
-    /// The newest snapshot. A host's WAL has small ones between the entries.
+    /// The newest snapshot. A host's WAL stores small snapshots inline, between the entries.
     snapshot: Option<(SnapshotMeta, Bytes)>,
 }
 
@@ -126,7 +126,8 @@ impl Contents {
         self.stable.keys().eq([&StableKey::FormerIncarnations]) && self.entries.is_empty()
     }
 
-    /// Whether the calls of a store can lead from `former` to these contents. Otherwise a fault has replaced the disk.
+    /// Whether ordinary store calls can turn `former` into these contents. If not, a fault has
+    /// replaced the disk.
     pub(super) fn can_follow(&self, former: &Self) -> bool {
         if self.record.is_empty() && !former.record.is_empty() {
             return false;

@@ -1,7 +1,7 @@
 //! Tracks the one loss that a corrupt WAL may leave unreported: a replica that was just created.
 //!
-//! A rebuild cannot name a group that appears only in the commit that is lost. That is safe while the replica has promised
-//! nothing.
+//! A rebuild cannot name a group that appears only in the lost *commit* (a batch of WAL writes with
+//! one fsync). That is safe while the replica has promised nothing.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use raft_core::id::GroupId;
 
 use super::contents::Contents;
 
-/// The groups whose last commit has created an unused replica, each with the tombstone before that, if any.
+/// The groups whose last commit created a replica that is still unused, each with the tombstone
+/// that the replica replaced, if any.
 #[derive(Default)]
 pub(super) struct Creations(BTreeMap<GroupId, Option<Contents>>);
 

@@ -36,7 +36,7 @@ struct DeviceState {
 }
 
 const SECTOR_BYTES: usize = 512;
-/// Each commit begins at a multiple of this.
+/// Each batch of WAL writes begins at a multiple of this offset.
 const BLOCK_BYTES: u64 = 4096;
 
 impl SimDevice {

@@ -4,6 +4,8 @@
 //! The checkers and the faults need the simulated disks, so the WAL does not replace them: every
 //! commit goes to both. If it fails in the WAL, the WAL is reopened and must have each group's part
 //! completely or not at all. The simulated disks then follow it.
+//!
+//! A *commit* here is a batch of writes with one fsync, not a Raft commit.
 
 mod contents;
 mod creations;
@@ -44,7 +46,8 @@ pub(crate) struct Wal {
     size: u64,
     commits: u64,
     chance: Chance,
-    /// The situations since the owner last took them.
+    /// The names of the rare situations that have occurred, until the cluster takes them for its
+    /// report.
     pub(crate) counts: Vec<&'static str>,
     path: PathBuf,
     _scratch: TempDir,
@@ -180,7 +183,7 @@ impl Wal {
             },
         };
 
-        // It must open before the device is larger.
+        // The WAL must reopen on the device at its old size, before the operator has enlarged it.
         self.device.set(Hazards {
             size,
             ..Hazards::default()
@@ -230,8 +233,9 @@ impl Wal {
         self.opened.insert(opened).read()
     }
 
-    /// Checks what a start makes of a flipped bit. The next commit begins a new WAL with the intact data, because only the
-    /// faults of the plan know how much the groups can lose.
+    /// Flips a bit in the WAL, and checks that reopening it returns the right data or reports the
+    /// loss. The next commit begins a new WAL with the intact data, because only the plan's faults
+    /// know how much the groups can afford to lose.
     fn flip_bit(&mut self) -> CheckResult {
         self.opened = None;
         self.device.set(Hazards::default());

@@ -1,5 +1,5 @@
 //! Gives the WALs of a lone node and of a host one interface: read the contents of all groups, and
-//! write changed contents in one commit.
+//! write changed contents in one *commit*, a batch of writes with one fsync.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,7 +21,7 @@ pub(super) enum Opened {
 }
 
 impl Opened {
-    /// A host adopts the directory of a lone node.
+    /// Opens the WAL at `path`. A host adopts the directory of a lone node that it finds there.
     pub(super) fn open(path: &Path, config: &WalConfig, is_host: bool) -> Result<Self, StoreError> {
         Ok(match is_host {
             true => Self::Host(raft_store_wal::open_host(path, config)?, BTreeMap::new()),
@@ -84,7 +84,7 @@ impl Opened {
         store.commit()
     }
 
-    /// Makes one step of a host's work on a disk that is nearly full.
+    /// Runs one step of the work by which a host frees space on a nearly full disk.
     pub(super) fn reclaim(&mut self) -> Result<(), StoreError> {
         if let Self::Host(store, _) = self {
             let mut space = SpaceUse::default();
