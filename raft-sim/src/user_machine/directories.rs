@@ -40,7 +40,8 @@ struct NodeDirectory {
     probe: Probe,
     /// The copy of the directory that was taken when the process ended.
     left: Option<CrashCopy>,
-    /// The path of the database within the directory, and the copy of it that a power failure leaves.
+    /// The database's path within the directory, and the path of its last durable copy, which a
+    /// power failure leaves.
     synced: Option<(PathBuf, PathBuf)>,
     /// The number of fsyncs that the machine has reported.
     fsyncs: Option<u64>,
@@ -152,8 +153,8 @@ impl Directories {
     }
 
     /// After a machine's jobs, decides whether its database is now durable, and if so keeps a copy
-    /// for a power failure. `fsyncs` is the machine's count of fsyncs. If that is unknown, a
-    /// placeholder snapshot counts as an fsync.
+    /// for a power failure. `fsyncs` is the machine's count of fsyncs. If that is unknown, each
+    /// placeholder (a snapshot without data, which promises a durable database) counts as an fsync.
     pub(super) fn worked(&mut self, node: NodeId, fsyncs: Option<u64>) {
         let Some(home) = self.homes.get_mut(&node) else {
             return;
@@ -162,7 +163,7 @@ impl Directories {
         let is_believed = std::mem::take(&mut watch.has_promised) && fsyncs.is_none();
         let has_synced = std::mem::replace(&mut home.fsyncs, fsyncs) != fsyncs;
         let database = watch.database();
-        // A state directory switches only to a database that is durable.
+        // A `StateDirectory` switches to a new database only when that is durable.
         let has_switched = home.synced.as_ref().is_some_and(|(of, _)| *of != database);
         if self.chance.below(SYNC_EVERY) == 0 || is_believed || has_synced || has_switched {
             let copy = self.root.copy_of(&watch.directory.join(&database));
@@ -192,8 +193,8 @@ impl Directories {
         home.is_some_and(|home| home.probe.watch().killed.is_some())
     }
 
-    /// Replaces the real time of the node's new files by a count. A checkpoint lists its files by their age, so
-    /// the real clock would change the run.
+    /// Replaces the modification times of the node's new files with a counter. A checkpoint lists
+    /// its files by age, so the real clock would make the run nondeterministic.
     pub(crate) fn date_new_files(&mut self, node: NodeId) {
         let Some(watch) = self.homes.get(&node).map(|home| home.probe.watch()) else {
             return;
@@ -204,7 +205,7 @@ impl Directories {
         }
     }
 
-    /// The node's next machine has an empty directory.
+    /// Forgets the node's directory, so that its next machine gets an empty one.
     pub(crate) fn lose(&mut self, node: NodeId) {
         self.homes.remove(&node); // Its machine is still open.
     }

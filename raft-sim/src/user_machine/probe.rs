@@ -20,7 +20,8 @@ pub(super) struct ProbeState {
     /// The directory that the machine was opened in.
     pub(super) directory: PathBuf,
     pub(super) state: Option<StateDirectory>,
-    /// Whether the machine has returned a placeholder snapshot since this flag was reset.
+    /// Whether the machine has promised that its database is durable since this flag was reset, by
+    /// returning a placeholder: a snapshot without data.
     pub(super) has_promised: bool,
     /// The moment at which the next restore is killed, and an unused path for the copy of the directory.
     pub(super) kill: Option<(KillPoint, PathBuf)>,
@@ -31,9 +32,11 @@ pub(super) struct ProbeState {
 /// A moment within a restore.
 #[derive(Clone, Copy)]
 pub(super) enum KillPoint {
-    /// The machine asks for more than this many bytes of the snapshot, or else has ended its work.
+    /// When the machine reads past this many bytes of the snapshot, or else when its `restore`
+    /// returns.
     Reading(u64),
-    /// The new database in a [`StateDirectory`] is complete, and is not the state yet.
+    /// When the new database in a [`StateDirectory`] is complete, but has not replaced the current
+    /// one yet.
     Switching,
 }
 

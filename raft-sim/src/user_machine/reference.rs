@@ -26,10 +26,12 @@ pub(super) struct Reference<M> {
     twin: M,
     /// The snapshot from which the twin was restored.
     twin_since: Option<LogId>,
-    /// The position of the machines in the log.
+    /// Tracks the machines' position in the log, and their membership. Its own registers are not
+    /// used.
     position: Machine,
+    /// Follows the restore of a backup through the log, and reports when the backup is complete.
     gathering: Gathering,
-    /// The entries of the restore in progress.
+    /// The entries with the chunks of the backup that is being restored.
     gathered: Vec<Entry>,
     chance: Chance,
     responses: BTreeMap<LogIndex, Bytes>,
@@ -219,7 +221,8 @@ impl<M: StateMachine> Reference<M> {
         Ok(())
     }
 
-    /// Whether the state of a machine is known not to be the one after the entry `at`.
+    /// Whether a machine's state differs from the reference state after the entry `at`. False if
+    /// the reference has no state for that entry.
     pub(super) fn differs<W: Workload<M>>(
         &self,
         at: LogIndex,

@@ -27,7 +27,7 @@ use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
 use crate::rng::{Chance, Stream};
 
-/// One run of a user's state machine and workload.
+/// A user's state machines and workload, for one group in one simulated run.
 pub(crate) struct Trial<M, F, W> {
     make: F,
     workload: W,
@@ -70,7 +70,7 @@ where
         }
     }
 
-    /// The same trial with replicas that keep their state in these directories.
+    /// Makes the replicas keep their state in these directories.
     pub(crate) fn on(self, directories: Directories, open: Open<M>) -> Self {
         let directories = Some((directories, open));
         Self {
@@ -79,7 +79,8 @@ where
         }
     }
 
-    /// Checks a machine that has found a state on its disk.
+    /// Checks a machine that starts with a state from its disk, and claims to have applied the log
+    /// through `kept`.
     fn judge_reopened(&self, node: NodeId, kept: LogId, machine: &mut M) -> CheckResult {
         if self.directories.is_none() {
             let detail = format!(
@@ -100,7 +101,8 @@ where
         Ok(())
     }
 
-    /// The machine of a node has ended its jobs.
+    /// Tells the node's directory that its machine has finished some jobs, which may have made its
+    /// database durable.
     fn worked(&mut self, node: NodeId) {
         if let (Some((directories, _)), Some(replica)) =
             (&mut self.directories, self.replicas.get(&node))
@@ -233,9 +235,10 @@ where
     }
 }
 
-/// A state machine that an applier uses, and that the trial can read.
+/// A state machine that the node's applier and the `Trial` share.
 ///
-/// It shows no digest to its node. The reference checks each state anyway, and no healing must hide a difference from it.
+/// It gives its node no digest. The reference checks each state anyway, and without digests the
+/// node cannot replace a diverged state before the reference sees it.
 struct Shared<M>(Arc<Mutex<M>>, Probe);
 
 impl<M> Shared<M> {
@@ -295,7 +298,8 @@ impl<M: StateMachine> StateMachine for Shared<M> {
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// A machine on disk may be ahead of its node, after a restart or a repair.
+    /// Records the last applied index. A machine on disk may be ahead of `applied` after a restart
+    /// or a repair, and its own position then counts.
     fn move_to(&mut self, applied: LogIndex) {
         let kept = self.machine.lock().last_applied();
         self.at = kept.map_or(applied, |kept| kept.index.max(applied));
