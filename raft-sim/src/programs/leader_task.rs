@@ -22,6 +22,7 @@ pub(super) struct LeaderTask {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TaskPhase {
     Waiting,
+    /// `while_leader` has started the task for this term, and the checker has not seen that yet.
     Called(Term),
     /// The task runs in this term, and has loaded the state at this index.
     Running(Term, LogIndex),

@@ -31,19 +31,20 @@ use crate::world::{Cluster, Fault, Occasion, Rigor};
 
 pub(crate) struct Programs {
     chance: SharedChance,
-    /// The end of the stretch without clients, during one.
+    /// When the current stretch without clients ends. `None` outside such a stretch.
     silent_until: Cell<Option<Timestamp>>,
     running: RefCell<BTreeMap<(GroupId, NodeId), Program>>,
     histories: RefCell<BTreeMap<GroupId, History>>,
 }
 
-/// The program beside one start of a replica.
+/// The application tasks that use one start of a replica.
 struct Program {
     start: u64,
     node: Node,
     leader_task: LeaderTask,
     subscriber: Option<Subscriber>,
-    /// During the faults, the subscriber takes nothing before this time.
+    /// During the faults, the subscriber reads nothing before this time, to simulate a slow
+    /// consumer.
     busy_until: Timestamp,
     verification: Option<Task<VerifyResult>>,
 }
@@ -65,7 +66,8 @@ impl Programs {
         programs
     }
 
-    /// The work that the program on a node of the group in focus has still to do, after this entry was applied.
+    /// What the program on node `id` still has to do once the entry `applied` is applied. `None` if
+    /// it has caught up.
     pub(crate) fn open_work(
         &self,
         cluster: &Cluster,

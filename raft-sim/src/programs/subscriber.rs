@@ -31,7 +31,7 @@ impl Subscriber {
         } else {
             chance.below(4_000)
         };
-        // Input that waits comes before the subscription, and may purge the log.
+        // Input that is already waiting is handled before the subscription, and may purge the log.
         let is_first = cluster.process(node.id())?.inputs.is_empty();
         let is_kept = is_first && status.snapshot.is_none_or(|snapshot| snapshot.index < from);
         Some(Self {
@@ -44,7 +44,8 @@ impl Subscriber {
         self.subscription.next_index()
     }
 
-    /// Takes the commands that have come. Each call that has to wait is cancelled. Returns false if the subscription has ended.
+    /// Reads and checks the commands that are available. A call of `next` that would wait is
+    /// dropped, which tests its cancellation. Returns false if the subscription has ended.
     pub(super) fn advance(
         &mut self,
         cluster: &mut Cluster,
@@ -105,7 +106,8 @@ impl Subscriber {
             .is_some_and(SimNode::may_be_corrupt);
         let has_reason = match error {
             SubscriptionError::Purged { next, first, .. } => {
-                // The purge of a jump waits for no subscription.
+                // A restore that skips log indexes (see `check/jumps.rs`) purges the log without
+                // waiting for subscriptions.
                 let mut restores = history.restores.range(next..).take_while(|at| *at < first);
                 let has_jumped = restores.any(|at| cluster.group.checks.jump_to(*at).is_some());
                 has_jumped || self.kept_until != installs(cluster, id) || is_corrupt
