@@ -23,6 +23,7 @@ pub(crate) struct Clients {
     modes: Chance,
     /// The random numbers for write options, in the runs that have them.
     write_options: Option<Chance>,
+    /// The last value that was written. Each write takes the next one.
     values: u64,
     /// The number of writes that leaders were asked for, without those that require a later term.
     pub(crate) asked: u64,
@@ -189,9 +190,9 @@ impl Clients {
         *seen = index.max(*seen);
     }
 
-    /// Chooses the consistency of a read that needs no other node; a quarter of all reads are such reads.
-    /// `known` is the greatest index that any client was told. During faults, some reads wait for a later
-    /// entry, which may never come.
+    /// Chooses a read mode that needs no other node, for a quarter of all reads. `None` for the
+    /// others. `known` is the greatest index that any client was told. During faults, some reads
+    /// wait for a later entry, which may never come.
     pub(crate) fn own_mode(
         &mut self,
         client: u64,
@@ -261,7 +262,8 @@ impl Write {
         }
     }
 
-    /// Gives a command of the simulator's own machine a key that only the newer program accepts.
+    /// Gives a command of the simulator's own machine a key that only the newer program of a
+    /// rolling upgrade can decode (see `operator/upgrades.rs`).
     pub(crate) fn use_relaxed_key(&mut self) {
         let mut command = self.command.to_vec();
         if let Some(key) = command.first_mut().filter(|_| self.value.is_some()) {

@@ -42,7 +42,7 @@ struct Client {
     /// The number of the last command.
     last: u64,
     is_answered: bool,
-    /// The command that it waits for.
+    /// The request whose answer the client is waiting for.
     asked: Option<Request>,
     /// The last one-off command, which carries a token instead of a session ID, and may be
     /// repeated.
@@ -204,7 +204,7 @@ impl Client {
     }
 }
 
-/// A command of a program that knows no sessions.
+/// A command outside any session, as from a program that does not use sessions.
 fn plain() -> Request {
     Request::Plain(Bytes::from_static(b"count"))
 }
