@@ -13,8 +13,8 @@ pub struct Adversary {
     pub change_crash: u64,
     /// Whether a crashed node restarts within milliseconds.
     pub restarts_at_once: bool,
-    /// The rate, for each millisecond, at which the newest leader or the newest voter is cut off from all
-    /// others.
+    /// The rate, for each millisecond, at which the newest leader or the voter with the highest ID
+    /// is cut off from all others.
     pub cut: u64,
     /// The rate, for each millisecond, at which the newest leader is paused for longer than its replacement
     /// takes.
@@ -49,7 +49,7 @@ impl Adversary {
     pub(crate) fn from_seed(seed: u64) -> Self {
         let mut chance = Chance::new(seed, Stream::Adversary);
         if seed % 10 == 9 {
-            // A quiet seed. The next random number is also used by the nodes.
+            // One seed in ten has no faults. Half of those run in lockstep.
             return Self {
                 lockstep: chance.coin(),
                 ..Self::default()

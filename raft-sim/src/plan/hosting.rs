@@ -19,20 +19,23 @@ pub struct Hosting {
     pub groups: u64,
     /// The limits of each host. They are often small, so that they are reached.
     pub limits: HostLimits,
+    /// The most replicas that a host visits in one turn of its event loop, for a sweep or for
+    /// deadlines.
     pub(crate) slice: usize,
+    /// The most unacknowledged notices from one host to a different one.
     pub(crate) notices_max: usize,
-    /// The longest time that input waits for its turn.
+    /// The longest time that input waits for the next turn of the event loop.
     pub(crate) turn_delay: Duration,
     /// Whether the event loop applies entries itself.
     pub(crate) applies_in_place: bool,
-    /// Whether a program uses the handle of each replica.
+    /// Whether simulated application tasks use each replica's `Node` handle (see `programs`).
     pub(crate) has_programs: bool,
-    /// Whether the commits also go to real write-ahead logs.
+    /// Whether the log writes also go to real write-ahead logs.
     pub(crate) has_real_wal: bool,
     pub(crate) rates: Rates,
     /// Whether a second caller creates each group at the same time, with a different label.
     pub(crate) has_rival_creations: bool,
-    /// Whether the operator clears the replicas of former members with `destroy`.
+    /// Whether the operator calls `destroy` on former members, to remove their replicas.
     pub(crate) has_stale_destructions: bool,
 }
 
@@ -48,12 +51,13 @@ pub enum Layout {
     Hosted,
 }
 
-/// Rates are per million, for each millisecond unless they say otherwise.
+/// The rates of faults and operator actions on hosts, per million milliseconds unless stated
+/// otherwise.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rates {
-    /// For each step in the start or the deletion of a replica: the rate of those that take up to ten election timeouts.
+    /// How many jobs in a million that start or delete a replica take up to ten election timeouts.
     pub(crate) slow_work: u64,
-    /// For each call that opens or deletes a state machine: the rate of failures.
+    /// How many calls in a million that open or delete a state machine fail.
     pub(crate) machine_failure: u64,
     /// Broken connections to a server that is still running.
     pub(crate) false_hint: u64,
@@ -61,13 +65,15 @@ pub(crate) struct Rates {
     pub(crate) destroy: u64,
     pub(crate) discard: u64,
     pub(crate) restart: u64,
+    /// Requests that a host drains, stops draining, or rebalances its leaderships.
     pub(crate) handover: u64,
     /// Upgrades of lone nodes to hosts.
     pub(crate) upgrade: u64,
     /// Restarts of a host at a different address, in the runs in which servers move.
     pub(crate) moving: u64,
-    /// Corruption of a host's whole store. The next field is for the store of one running replica.
+    /// Corruption of a host's whole store.
     pub(crate) corruption: u64,
+    /// Corruption of the store of one running replica.
     pub(crate) replica_corruption: u64,
 }
 
@@ -105,7 +111,8 @@ impl Hosting {
         if !plan.adversary.lockstep {
             lone.turn_delay = drawn.turn_delay;
         }
-        // A plan without crashes may be meant to be gentle.
+        // Add these faults only if the plan has crashes, because a plan without any may be meant to
+        // be gentle.
         if plan.crash > 0 {
             lone.rates.false_hint = drawn.rates.false_hint;
             lone.rates.shutdown = drawn.rates.shutdown;
@@ -131,7 +138,8 @@ impl Hosting {
         }
     }
 
-    /// Adds the parts that test only the library, each to a share of the seeds.
+    /// Enables application tasks and real WALs, each for a share of the seeds. They test only the
+    /// library, so runs of a user's state machine do not get them.
     pub(crate) fn add_real_parts(&mut self, plan: &Plan) {
         self.has_programs = plan.seed % 11 == 1 && !plan.mishaps.is_beyond_contract;
         self.has_real_wal = plan.seed % 47 == 2;

@@ -156,7 +156,7 @@ impl Plan {
         plan.sharpen();
         plan.config.snapshot_interval = snapshot_interval(seed, &plan.config);
         plan.take_bandwidth(Bandwidth::from_seed(seed));
-        // Only now is it known whether leases rely on the clocks.
+        // Draw these last, because `sharpen` may turn lease reads on, which rules out clock jumps.
         plan.mishaps = Mishaps::from_seed(seed, plan.config.lease_reads);
         if plan.mishaps.do_harm() {
             plan.tampering = Chance::new(seed, Stream::TamperingRate).rate(4_000);
@@ -206,9 +206,9 @@ impl Plan {
         }
     }
 
-    /// Sets the bandwidth of the links. A link with a bandwidth is a connection, which repeats no messages.
-    /// Without a bandwidth, the amount of log that remains after a snapshot may be random. On a slow link
-    /// it must not be, because a member that catches up needs that log.
+    /// Sets the bandwidth of the links. A link with a bandwidth is a connection, which duplicates
+    /// no messages. Only without a bandwidth may the log that is kept behind a snapshot be made
+    /// small, because on a slow link a member that catches up needs that log.
     fn take_bandwidth(&mut self, bandwidth: Bandwidth) {
         self.bandwidth = bandwidth;
         if bandwidth.entries.is_some() {
@@ -264,7 +264,7 @@ impl Plan {
         if !self.mixes_configs {
             return all.clone();
         }
-        // A node keeps its configuration for some starts.
+        // A node keeps its configuration for four starts.
         let mut chance = Chance::numbered(self.seed, Stream::Config, 100 * node.get() + start / 4);
         let mut own = match chance.below(4) {
             0 => return all.clone(),
@@ -298,7 +298,7 @@ fn config(chance: &mut Chance) -> Config {
     if chance.coin() {
         config.snapshot_entries = chance.between(2, 50);
         config.trailing_entries = chance.below(30);
-        // With two, the log reaches back to the older one, so fewer snapshots are sent.
+        // With two snapshots, the log reaches back to the older one, so fewer snapshots are sent.
         config.snapshots_retained = if config.trailing_entries.is_multiple_of(4) {
             2
         } else {
