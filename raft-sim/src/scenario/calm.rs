@@ -19,8 +19,8 @@ use crate::node::SimNode;
 /// The time in which a group must recover, unless a scenario sets a different one. A snapshot that
 /// has failed repeatedly is tried again after 12.8 s.
 const TIMEOUT_MS: u64 = 30_000;
-/// The time in which every request is answered. A node that was removed waits for an entry for ten times
-/// two election timeouts.
+/// The time in which every request must be answered. A read on a removed node may wait for its
+/// entry for 20 election timeouts.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The line that a recovered group shows.
 pub(crate) const SERVES: &str = "the group serves";
@@ -48,7 +48,8 @@ fn calm(script: &mut Script) {
             script.show_status(node);
             continue;
         }
-        // The waiting jobs come first, because the machine now does each new one at once.
+        // Run the waiting jobs first, to keep the order, because the machine now runs each new job
+        // at once.
         script.let_apply(node);
         while let Some(report) = script.member(node).fetched.pop_front() {
             script.act(node, report);
@@ -66,7 +67,8 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
     let has_majority = !script.has_faulty_peers() && has_majority(script);
     match has_majority {
         true => wait_for_all(script, command.number("within").unwrap_or(TIMEOUT_MS)),
-        // The remaining nodes must not bootstrap a second group.
+        // Let time pass anyway, so that the checkers notice if the remaining nodes bootstrap a
+        // second group.
         false => script.advance(Duration::from_secs(3), true),
     }
     script.hide_routine = false;
@@ -168,7 +170,8 @@ fn has_majority_of(script: &Script, membership: &Membership) -> bool {
     })
 }
 
-/// A corrupt snapshot cannot be replaced while a restore is open, and ending the restore needs a quorum.
+/// Whether the node cannot serve a snapshot: its newest one is unreadable, and it cannot take a new
+/// one during the restore of a backup. Ending that restore needs a quorum.
 fn has_lost_its_snapshot(member: &SimNode) -> bool {
     member.is_spoilt() && member.is_gathering()
 }

@@ -224,7 +224,7 @@ impl Clients {
         let before = self.waiting.len();
         for mut one in std::mem::take(&mut self.waiting) {
             match one.answer.try_recv() {
-                // A client that has waited for too long is gone.
+                // Sending fails if the client has timed out, which does not matter.
                 Ok(answer) => drop(one.reply.send(answer)),
                 Err(TryRecvError::Empty) => self.waiting.push(one),
                 Err(TryRecvError::Closed) => {} // A node on another disk has taken its place.

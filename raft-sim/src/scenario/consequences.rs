@@ -17,7 +17,8 @@ use crate::world::{Cluster, Happening, ReplicaEvent, Route};
 const LATER: Duration = Duration::from_millis(1);
 
 impl Script {
-    /// Checks and shows a note, and queues the event that it announces.
+    /// Handles one `Note` of what the cluster has done: checks it, prints it, and queues any event
+    /// that it causes.
     pub(crate) fn read(&mut self, note: Note) {
         match note {
             Note::Effect(node, effect) => self.on_effect(node, &effect),
@@ -58,12 +59,13 @@ impl Script {
         self.seen.extend(line.map(|line| format!("{node}: {line}")));
     }
 
-    /// Queues an event within a node: to happen at once, or to wait for a command.
+    /// Queues a replica's own event, either to happen at once or to wait for a command.
     fn sort(&mut self, node: NodeId, process: u64, mut own: ReplicaEvent) {
-        // The result of some work comes next or, if that is slow, by the command `fetch`.
+        // Set for the result of a log read or a snapshot. A slow result waits for the command
+        // `fetch`, and any other comes next.
         let mut is_slow = None;
         match &mut own {
-            // A stream takes no time.
+            // Progress reports are dropped, because a transfer takes no time in a scenario.
             ReplicaEvent::SnapshotProgressed(..) => return,
             ReplicaEvent::Work if self.slow_machine => return,
             ReplicaEvent::Fetch(.., later) => *later = LATER,
@@ -80,7 +82,8 @@ impl Script {
                 return self.follow_ups.push_front((node, Box::new(fails)));
             }
             ReplicaEvent::SnapshotWritten(snapshot) => {
-                // Only the report may be slow, so a crash or a send before it finds the snapshot.
+                // Store the snapshot at once, and delay only its report. So a crash or a transfer
+                // before the report finds the snapshot.
                 let (meta, machine) = (**snapshot).clone();
                 self.see(format!("{node}: takes snapshot {}", meta.id()));
                 self.node(node).disk.keep_snapshot(meta, machine);

@@ -151,7 +151,8 @@ pub(crate) fn command_of(entry: &Entry) -> String {
     }
 }
 
-/// A session's request is `add#3.1`: the first command of the session that entry 3 opened.
+/// Formats a command. A session's request looks like `add#3.1`: the command `add` is the first of
+/// the session that entry 3 opened.
 pub(crate) fn request_of(bytes: &Bytes) -> String {
     let number = |at: usize| {
         let field = bytes.get(at..at + 8).expect("the format has it");

@@ -29,7 +29,7 @@ pub(crate) type Snapshot = (SnapshotMeta, Machine);
 #[derive(Default)]
 pub(crate) struct Member {
     pub(crate) list: SharedList,
-    /// Reads from the disk and snapshots that were not reported yet.
+    /// The results of log reads and snapshots that wait for the command `fetch`.
     pub(crate) fetched: VecDeque<Action>,
     pub(crate) questions: Questions,
 }

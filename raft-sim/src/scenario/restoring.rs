@@ -15,13 +15,16 @@ use super::script::Script;
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
     kept: Option<(SnapshotMeta, Bytes)>,
+    /// The entry that began the current restore.
     begun: Option<LogId>,
+    /// The number of the backup's bytes that were proposed.
     sent: usize,
 }
 
 /// The number of bytes of a piece, unless a scenario sets a different one.
 const PIECE: u64 = 4;
-/// The first jump lands on a round number.
+/// The index above which the log continues after `restore jump`, which skips indexes (see
+/// `check/jumps.rs`). This value makes the first jump land on a round number.
 const ABOVE: LogIndex = LogIndex::new(4_999_999_999);
 
 impl Backups {

@@ -91,6 +91,7 @@ pub(crate) struct Script {
     pub(super) accepted: Option<LogId>,
     /// Copies of disks.
     pub(crate) copies: BTreeMap<NodeId, DiskCopy>,
+    /// The links whose rejected handshake was shown already.
     refusals: BTreeSet<(NodeId, NodeId)>,
     /// The events that are due at once, each with its node.
     pub(super) follow_ups: VecDeque<(NodeId, Action)>,
@@ -119,7 +120,7 @@ pub(crate) struct DiskCopy {
     pub(crate) epoch: RecoveryEpoch,
 }
 
-/// The notes about one event, in order.
+/// What the cluster has done in reaction to one event, in order.
 type Journal = RefCell<Vec<Note>>;
 
 pub(crate) enum Note {
@@ -127,6 +128,7 @@ pub(crate) enum Note {
     /// A state machine has done its jobs: the last entry if it has applied any, and the lines to show.
     Worked(NodeId, Option<LogId>, Vec<String>),
     StreamEnded(StreamEnd),
+    /// An event that a simulated run would put on its timeline.
     Due(Happening),
 }
 
@@ -282,8 +284,9 @@ impl Script {
         self.accepted
     }
 
-    /// Proposes at a running node for a caller that waits for the answer. `None` if the node holds the proposal before the log.
-    /// The caller then gives up at once, because the checks must know which commands the core answers.
+    /// Proposes at a running node, for a caller that waits for the answer. `None` if backpressure
+    /// holds the proposal back from the log. The caller then gives up at once, because the checks
+    /// must know which commands the core answers.
     pub(crate) fn propose_for(
         &mut self,
         node: NodeId,
@@ -301,7 +304,8 @@ impl Script {
             cluster.turn(node, |replica| {
                 let before = replica.unapplied_bytes();
                 replica.propose(it, responder, Conditions::default());
-                // The core gets an admitted proposal only with the flush.
+                // The bytes grow now only if the proposal is held back, because an admitted one
+                // reaches the core with the flush.
                 if replica.unapplied_bytes() > before {
                     answer = None;
                 }

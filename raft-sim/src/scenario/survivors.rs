@@ -32,7 +32,8 @@ impl Survivors {
         }) {
             Ok(plan) => {
                 let mut plan = plan.with_new_disks(new_disks);
-                // The library's step is random, and a scenario must always have the same output.
+                // The library raises the epoch by a random step. Use the command's `step` instead,
+                // because a scenario must always have the same output.
                 let step = command.number("step").unwrap_or_default();
                 let found = &plan.found;
                 let last = found.hard_state.term.max(found.last.id.term).get();
@@ -79,7 +80,8 @@ impl Survivors {
         };
         let is_first = plan.found.identity.node == node;
         script.see(format!("{node}: is of recovery epoch {epoch}"));
-        // Messages travel on connections, which end with the epoch of their handshake.
+        // If the epoch has changed, drop the node's messages in flight, because connections end
+        // with the epoch of their handshake.
         if script.node(node).epoch == epoch {
             return;
         }

@@ -26,7 +26,8 @@ impl Script {
         history.check_position(&node.machine);
         list.note_state(node.machine.applied());
         for (index, hash) in list.take_states() {
-            // A durable machine passes over the entries that it had applied before its log was lost.
+            // Skip indexes that a durable machine had applied before its restart. It does not apply
+            // them again, so its state there is a later one.
             if list.kept.is_none_or(|kept| kept.index <= index) {
                 require(history.checks.state_is(id, index, hash));
             }
@@ -135,7 +136,8 @@ impl Script {
         self.proposed.drain(..count).collect()
     }
 
-    /// The entries that proposals have become contain their commands.
+    /// Checks that the entries from `first` on contain the commands that were reported as accepted
+    /// there.
     fn check_places(&mut self, node: NodeId, commands: &[Bytes], term: Term, first: LogIndex) {
         if self.has_faulty_peers() {
             return;

@@ -255,7 +255,8 @@ impl Author {
         queued.into()
     }
 
-    /// A small group. Most often it has three nodes and a disk that is never late.
+    /// The `nodes` command that creates a small group. Most often it has three nodes, and writes
+    /// are durable at once.
     fn group(&mut self) -> String {
         let nodes = self.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
         let mut group = format!("nodes 1..{nodes} seeds=fresh");
@@ -367,7 +368,7 @@ impl Author {
         }
     }
 
-    /// Some of the unsynced writes may have become durable.
+    /// The options of `crash`, which say which unsynced writes survive.
     fn loss(&mut self) -> &'static str {
         self.one_of(&["", "", " keep=1", " keep=2", " torn", " keep=1 torn"])
     }
@@ -377,6 +378,7 @@ impl Author {
         self.fate_of(node, script)
     }
 
+    /// A command that corrupts or wipes the disk of `node`.
     fn fate_of(&mut self, node: u64, script: &Script) -> String {
         let initial_voters = script.membership.as_ref();
         let id = NodeId::new(node);
@@ -491,7 +493,8 @@ impl Author {
         if !others.is_empty() && self.below(2) == 0 {
             plan += &format!(" new-disks={}", &voters[1..]);
         }
-        // Two recoveries must not share an epoch, which the library ensures by a random step.
+        // Two recoveries must not share an epoch. The library adds a random step for that, and a
+        // scenario one that depends on the command's position.
         plan += &format!(" step={}", 1_000 * (COMMANDS_MAX - self.left));
         self.queued.extend([plan, format!("force {first}")]);
         for node in others {
@@ -519,7 +522,8 @@ impl Author {
         format!("crash {node}")
     }
 
-    /// Often continues a snapshot that is on its way, because few are, and not for long.
+    /// Often returns a `stream` command if a snapshot is in flight, because few are, and not for
+    /// long.
     fn stream(&mut self, harness: &Harness) -> Option<String> {
         let pool = harness.script.pool.iter();
         let waiting = pool.filter(|parcel| matches!(parcel, Parcel::Snapshot(..)));

@@ -32,7 +32,8 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         "put-back" => {
             !script.suspended.contains(&command.node()) && may_put_back(script, command.node())
         }
-        // With a history, this would excuse the very losses that the checks must find.
+        // Only with faulty peers. Otherwise the history is checked, and `forget` would excuse the
+        // very losses that the checks must find.
         "forget" => script.has_faulty_peers() && all(script, &command, |_| true),
         "inject" => may_inject(script, &command),
         // A transport may report a failure at any time, but success only if the snapshot has
@@ -143,7 +144,7 @@ fn may_put_back(script: &Script, node: NodeId) -> bool {
         .iter()
         .filter(|(of, _)| *of == copy.incarnation);
     let lost = lost.map(|(_, image)| image.bounds().last);
-    // A leader sends entries before its own disk has them.
+    // Count the unsynced entries too, because a leader sends entries before its own disk has them.
     let mut forgotten = lost.chain([written(&member.disk).bounds().last]);
     let is_everywhere = |last: ChainLink| {
         let others = script.nodes().filter(|other| other.id != node);
@@ -197,8 +198,9 @@ fn may_stream(harness: &Harness, ends: (NodeId, NodeId)) -> bool {
     is_awake(ends.0) && is_awake(ends.1) && (is_open || script.pool.iter().any(is_waiting))
 }
 
-/// A node must be down. An operator follows only a plan that was forced, and uses no outdated one. A node that
-/// has missed an earlier recovery follows only if the recovered group has its log.
+/// Whether `force` or `follow` is allowed. The node must be down. `force` needs a plan that is not
+/// outdated, and `follow` one that was forced. A node that has missed an earlier recovery follows
+/// only if the recovered group has its log.
 fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     let (script, Some(plan)) = (&harness.script, &harness.survivors.plan) else {
         return false;
