@@ -23,7 +23,8 @@ pub(super) fn page(
     let lines = story.lines.iter().filter(|line| line.at >= from);
     let lines: Vec<Value> = lines.map(told).collect();
 
-    // The leader and the stopped nodes at the beginning of the page.
+    // Earlier role changes and faults, from which the page derives who leads and who is down at its
+    // start.
     let news = |mark: Mark| matches!(mark, Mark::Role | Mark::Down | Mark::Fault);
     let before = story.lines.iter().filter(|line| line.at < from);
     let before: Vec<Value> = before.filter(|line| news(line.mark)).map(told).collect();

@@ -21,7 +21,8 @@ pub(super) struct Figures {
     pub(super) total: Report,
     /// Simulated seconds per second under a light load.
     pub(super) light: Option<f64>,
-    /// Whether all runs had hosts. They lack the faults that only lone nodes can have, and have further ones.
+    /// Whether all runs had hosts. Such runs lack some faults of lone nodes, and have faults of
+    /// their own.
     pub(super) has_hosts: bool,
 }
 

@@ -140,7 +140,7 @@ impl Workers {
         }
     }
 
-    /// Without a terminal there is no bar, so a line tells of every ten simulated hours.
+    /// Prints a line for every ten simulated hours, if there is no terminal for a progress bar.
     fn tell_progress(&self, before: Duration, now: Duration) {
         let tens = |time: Duration| time.as_secs() / 36_000;
         if self.bar.is_hidden() && tens(now) > tens(before) {
