@@ -209,7 +209,8 @@ impl Driven {
         self.act(|cluster| {
             if !cluster.servers.contains_key(&id) {
                 cluster.add_server(id);
-                // Otherwise its scheduled start would undo a crash at this same moment.
+                // Run its scheduled start now. Otherwise that start would undo a crash that the
+                // caller causes at this same moment.
                 return cluster.run_until(cluster.now);
             }
             cluster.happen(Happening::Restart(id))
