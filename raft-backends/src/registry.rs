@@ -136,6 +136,5 @@ fn find(name: &str) -> Option<Backend> {
 }
 
 fn backends() -> MutexGuard<'static, Backends> {
-    // Each change is one insertion, so a panic leaves the map intact.
     BACKENDS.lock()
 }

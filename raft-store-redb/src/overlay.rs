@@ -39,7 +39,6 @@ impl Overlay {
     }
 
     fn image(&self) -> MutexGuard<'_, Image> {
-        // A panic leaves at worst a partly written block, and the database is not used after it.
         self.0.lock()
     }
 }

@@ -101,7 +101,6 @@ impl StreamTransport {
     }
 
     fn state(&self) -> MutexGuard<'_, Lifecycle> {
-        // No code panics while it holds the lock and has changed half of the state.
         self.state.lock()
     }
 

@@ -180,7 +180,6 @@ impl Paths {
 /// # Errors
 /// [`StoreError::Io`] if the system cannot tell.
 pub fn exists(path: &Path) -> Result<bool, StoreError> {
-    // The API check does not follow a re-export from a different crate.
     raft_core::internal::stores::exists(path)
 }
 
