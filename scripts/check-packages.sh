@@ -169,7 +169,7 @@ step_newest() {
 step_verify() {
   need_rocksdb
   unpack
-  cargo package --locked --manifest-path "$work/renamed/Cargo.toml" --workspace --exclude 'raft-test-*' --exclude job-queue --exclude tally \
+  cargo package --locked --manifest-path "$work/renamed/Cargo.toml" --workspace --exclude 'raft-test-*' --exclude raft-bench --exclude job-queue --exclude tally \
     --config profile.dev.package.librocksdb-sys.opt-level=1 --config profile.dev.package.librocksdb-sys.debug=false
 }
 

@@ -108,7 +108,7 @@ step_versions() {
 }
 
 step_edits() {
-  RAFT_LONG=1 run_tests --run-ignored all --test-threads 1 -E 'test(/^edits::/)'
+  RAFT_LONG=1 run_tests --run-ignored all --test-threads 1 -E 'binary_id(raft-service::it) & test(/^edits::/)'
 }
 
 step_years() {

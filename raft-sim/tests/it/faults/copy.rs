@@ -15,7 +15,7 @@ use super::mutation::Mutation;
 /// The file of the [`switch`], which only the copy has. Deleting it would make cargo compile the whole copy again.
 const SWITCH_FILE: &str = "raft-core/src/planted.rs";
 
-/// The test programs of the copy, by package and name.
+/// The test programs of the copy, by the folder of their package and their name.
 #[derive(Clone, Debug)]
 pub(crate) struct Copy {
     tests: BTreeMap<(String, String), PathBuf>,
@@ -67,7 +67,7 @@ impl Copy {
         sources
     }
 
-    /// A command that runs a test program of a package: `it`, or the unit tests by the name of the library.
+    /// A command that runs a test program of the package in this folder: `it`, or the unit tests by the name of the library.
     pub(crate) fn test(&self, package: &str, name: &str) -> Command {
         let program = self.tests.get(&(package.to_owned(), name.to_owned()));
         Command::new(
@@ -196,11 +196,13 @@ fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
         output.status.success(),
         "the copy does not compile: see above"
     );
+    // Cargo reports absolute paths without links.
+    let root = sources.canonicalize().expect("the copy exists");
     let program = |message: Value| {
         let name = message["target"]["name"].as_str()?.to_owned();
         let program = message["executable"].as_str()?;
         let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
-        let package = folder.file_name()?.to_str()?.to_owned();
+        let package = folder.strip_prefix(&root).ok()?.to_str()?.to_owned();
         Some(((package, name), PathBuf::from(program)))
     };
     messages(&output.stdout).filter_map(program).collect()

@@ -132,12 +132,12 @@ fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, St
             command
         }
         Finder::Cluster(filter) => {
-            let mut command = copy.test("raft-cluster", "raft_cluster");
+            let mut command = copy.test("internal/cluster", "raft_cluster");
             command.arg(filter).env("RAFT_LONG", "1");
             command
         }
         Finder::Wal(name) => {
-            let mut command = copy.test("backends", "wal");
+            let mut command = copy.test("tests/backends", "wal");
             command.args(["--exact", name]);
             command
         }

@@ -66,7 +66,7 @@ const STAGES: [Stage; 7] = [
     },
     Stage {
         name: "seeds of the verdict",
-        package: "raft-cluster",
+        package: "internal/cluster",
         program: "raft_cluster",
         filters: &["health::", "simulation::"],
         covers: "",
