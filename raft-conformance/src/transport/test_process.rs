@@ -220,7 +220,7 @@ impl TestProcess {
         .await;
     }
 
-    /// Waits until a host message from `mouth` has arrived unchanged.
+    /// Waits until a host message from `outbox` has arrived unchanged.
     pub(super) async fn hear_host(&mut self, outbox: &ProcessOutbox, sent: &Bytes) {
         let (peer, sender) = (self.peer(), outbox.local.node);
         let what = format!("a host message of {} bytes arrives", sent.len());

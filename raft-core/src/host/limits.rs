@@ -52,9 +52,9 @@ pub struct HostLimits {
     pub log_bytes_max: u64,
     /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time
     /// during which the host is stopped counts too, by the system's clock. Default 7 days.
-    #[serde(with = "duration")]
     ///
     /// An expired copy stays until its group is known to be working, or to be destroyed.
+    #[serde(with = "duration")]
     pub set_aside_age_max: Duration,
     /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is
     /// erased to make room: a replica that does not fit [is not

@@ -347,7 +347,6 @@ impl Attached {
 
 impl Switch {
     fn read(&self) -> RwLockReadGuard<'_, Topology> {
-        // No code panics while it holds the lock and has changed half of the state.
         self.state.read()
     }
 

@@ -50,7 +50,7 @@ pub struct RaftStatus {
     /// The incarnation of the node.
     pub incarnation: Incarnation,
     /// Set if the group records a different incarnation of this node as the voter, and names that
-    /// one. This node then does not vote until it is removed from the group and added again.
+    /// one. This node then does not vote until a repair or an operator has replaced that voter.
     pub superseded_by: Option<Incarnation>,
     /// Set while the node is being repaired: its stores were corrupt and have been rebuilt, and the
     /// group does not count this incarnation yet. The node abstains, gets the lost data from the

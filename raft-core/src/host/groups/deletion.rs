@@ -67,10 +67,7 @@ pub(super) enum Evidence {
     /// the replica again.
     LeftOut,
     /// The replica's own log has a committed destruction.
-    LoggedDestruction {
-        at: LogId,
-        current_term: Term,
-    },
+    LoggedDestruction { at: LogId, current_term: Term },
     /// A different host has this tombstone.
     Tombstone {
         holder: NodeId,
@@ -83,9 +80,7 @@ pub(super) enum Evidence {
         epoch: RecoveryEpoch,
     },
     /// The same group ID was created twice, and the other creation wins.
-    RivalCreation {
-        is_bootstrapped: bool,
-    },
+    RivalCreation { is_bootstrapped: bool },
     /// A caller wants the group destroyed, and the group cannot commit that.
     DestroyRequest,
     /// A caller wants this replica deleted, keeping a copy.

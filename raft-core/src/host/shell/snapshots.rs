@@ -29,10 +29,7 @@ const SCRATCH_MARGIN_BYTES: u64 = 8 << 20;
 pub(super) enum SnapshotJob {
     /// Store a point-in-time view of the state machine as a snapshot, unless the store has an
     /// intact snapshot at the same entry. Leave `free_min` bytes of the disk free.
-    Write {
-        frozen: Box<Frozen>,
-        free_min: u64,
-    },
+    Write { frozen: Box<Frozen>, free_min: u64 },
     /// Check that a fully received backup can be restored, without changing the state machine.
     TryBackup(Box<Trial>),
     /// Compute the digest of a point-in-time view of the state machine.

@@ -42,9 +42,7 @@ pub(crate) enum HostChange {
     /// The host registers its own settings.
     Register(Profile),
     /// The host has reported all its groups in this recovery epoch of the directory.
-    Reported {
-        epoch: u64,
-    },
+    Reported { epoch: u64 },
     /// An operator adds the host, or changes it.
     Add {
         address: Option<String>,
@@ -53,9 +51,7 @@ pub(crate) enum HostChange {
         weight: Option<u32>,
     },
     /// An operator removes the host. With `moves_pinned`, its replicas of pinned groups move too.
-    Remove {
-        moves_pinned: bool,
-    },
+    Remove { moves_pinned: bool },
     /// Ends the removal of a leaving host, if no group has it as a member.
     Retire,
     /// An operator says that the host's data is gone, so the census does not wait for it.
@@ -75,19 +71,14 @@ pub(crate) enum GroupChange {
     /// A replica that is not the leader, or a former directory, knows the group.
     Seen(GroupEntry),
     /// A host sets or clears its `Note`, which says how its replica differs from the record.
-    Note {
-        host: u64,
-        note: Option<Note>,
-    },
+    Note { host: u64, note: Option<Note> },
     /// A host has the tombstone of a committed destruction.
     Destroyed {
         bootstrap: Option<FoundingId>,
         at: Position,
     },
     /// Gives the group up as lost. `label` is used only if the group has no record.
-    Forget {
-        label: String,
-    },
+    Forget { label: String },
     /// Sets the replica count. `None` pins the group to its current members.
     SetReplicas(Option<u8>),
 }

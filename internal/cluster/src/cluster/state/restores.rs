@@ -97,23 +97,16 @@ pub(crate) enum RestoreChange {
     /// A group was restored from a single file, without a reservation.
     Restored(Lineage, LastRestore),
     /// During a census: a copy of a former directory has this row.
-    Inherit {
-        revision: u64,
-        row: RestoreRow,
-    },
+    Inherit { revision: u64, row: RestoreRow },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReservationChange {
     /// Reserves the group. Takes it over if a different restore has reserved it.
-    Reserve {
-        backup_time: u64,
-    },
+    Reserve { backup_time: u64 },
     /// The group's leader is about to load a backup. Of two uploads with the same number, only the
     /// first is accepted.
-    Load {
-        upload: u64,
-    },
+    Load { upload: u64 },
     /// The upload has loaded the backup into `group` at the log index `index`. Ends the
     /// reservation.
     Finish {

@@ -34,9 +34,7 @@ enum Move {
     /// New content is moving into the pinned folder.
     In,
     /// The content is moving out, into the subfolder `name` of `raft-disk`.
-    Out {
-        name: String,
-    },
+    Out { name: String },
 }
 
 /// The suffix and the name in `raft-disk` that mark an interrupted move out and in.
