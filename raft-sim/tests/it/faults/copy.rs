@@ -196,12 +196,12 @@ fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
         output.status.success(),
         "the copy does not compile: see above"
     );
-    // Cargo reports absolute paths without links.
     let root = sources.canonicalize().expect("the copy exists");
     let program = |message: Value| {
         let name = message["target"]["name"].as_str()?.to_owned();
         let program = message["executable"].as_str()?;
         let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
+        let folder = folder.canonicalize().ok()?;
         let package = folder.strip_prefix(&root).ok()?.to_str()?.to_owned();
         Some(((package, name), PathBuf::from(program)))
     };
