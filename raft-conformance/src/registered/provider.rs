@@ -1,5 +1,6 @@
 //! Properties of a [`StoreProvider`](raft_backends::StoreProvider), on which repairs and the offline commands rely.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -25,8 +26,11 @@ pub fn the_provider_owns_all_its_files(store: &mut RegisteredStore) {
 
     for directory in [lone.path(), hosted.path()] {
         let config = StoreConfig::named(store.name, directory);
-        for item in fs::read_dir(directory).expect("the directory is read") {
-            let name = item.expect("the directory is read").file_name();
+        let items = fs::read_dir(directory).expect("the directory is read");
+        let names = items.map(|item| item.expect("the directory is read").file_name());
+
+        // Sorted, so that every file system gives the same failure.
+        for name in BTreeSet::from_iter(names) {
             assert!(
                 config.owns(&name.to_string_lossy()),
                 "the store does not own its file {name:?}"
