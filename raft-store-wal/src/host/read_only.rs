@@ -28,7 +28,7 @@ use crate::directory::Segments;
 /// before the value is dropped. Several readers may open it at once.
 ///
 /// Verifies the whole log, and shows what a start would find. A corrupt log is not an error here:
-/// [`ReadOnlyHostStore::corruption`] reports it, and the groups that
+/// [`ReadOnlyHostStore::damage`] reports it, and the groups that
 /// [`open_host_or_rebuild`](crate::open_host_or_rebuild) would keep can be read.
 /// [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of the
 /// others. `directory` may also be a log that a rebuild has set aside (`damaged-1`).

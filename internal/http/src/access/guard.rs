@@ -23,7 +23,7 @@ use super::rule::Access;
 
 impl Access {
     /// Rejects every request to these routes that lacks the permission. A streamed request or
-    /// response body fails as soon as a [`CurrentAccess`] no longer grants it.
+    /// response body fails as soon as a `CurrentAccess` no longer grants it.
     pub fn guard<S>(&self, routes: Router<S>, right: Right) -> Router<S>
     where
         S: Clone + Send + Sync + 'static,
