@@ -82,8 +82,8 @@ impl MarkWriter {
         })
     }
 
-    /// Stores the mark under this name, unless the destination has it already. Returns the marks of this cluster there, each as
-    /// `HOST_TIME`.
+    /// Stores the mark under this name, unless the destination has that name, or this writer's last and equal mark.
+    /// Returns the marks of this cluster there, each as `HOST_TIME`.
     pub(crate) async fn update(&mut self, name: MarkName, mark: Mark) -> io::Result<Vec<String>> {
         let seen = self.store(name, mark).await.map_err(|error| {
             io::Error::other(format!(

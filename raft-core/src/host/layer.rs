@@ -1,5 +1,5 @@
 //! The internal API of a host for `raft-cluster`, which keeps the cluster directory (the list of
-//! groups and their placement) on top of it.
+//! groups and their placement) on top of it, and for `raft-admin`.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::membership::{Membership, Peer};
 use crate::node::{Node, StopReason};
 use crate::replica::requests::loss_hook::LossHook;
 
-/// A host, with the calls that only the cluster layer may make.
+/// A host, with the internal calls for `raft-cluster` and `raft-admin`.
 #[derive(Clone, Debug)]
 pub struct HostLayer(Host);
 
@@ -57,7 +57,7 @@ impl HostLayer {
     }
 
     /// Asks the group's leader once to commit its destruction, and does not wait for that. Unlike
-    /// in [`Host::destroy`], the host never acts alone.
+    /// in [`Host::destroy`], the host never destroys the group without a quorum.
     pub async fn propose_destruction(&self, group: GroupId) -> Result<(), StopReason> {
         self.0
             .ask(move |groups| groups.propose_destruction(group))

@@ -28,7 +28,7 @@ pub(crate) struct Watch {
     /// The recovery epoch of the first server. After a recovery, the same index may name a
     /// different entry.
     epoch: Option<u64>,
-    /// The number of servers that have failed, which selects the current one.
+    /// How often the watch has switched servers. Modulo their number, it selects the current one.
     failures: usize,
     open: Option<Lines>,
 }

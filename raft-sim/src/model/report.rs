@@ -57,7 +57,7 @@ pub struct Progress {
 /// A violation of a property, with a shortest trace.
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// The property, by its name in the thesis.
+    /// The name of the violated property.
     pub property: &'static str,
     /// The checker's observation, with the nodes and values.
     pub detail: String,

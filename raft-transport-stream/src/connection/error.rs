@@ -20,7 +20,7 @@ pub(crate) enum LinkError {
     /// The refusal to tell the other end.
     #[error("refused ({0})")]
     Refused(Refusal),
-    /// A host has dialed a lone node, and has named a different group.
+    /// This host has dialed a lone node, which refused because it runs this different group.
     #[error("the peer is a lone node of group {0}")]
     OtherGroup(GroupId),
     #[error(
@@ -115,7 +115,7 @@ impl LinkError {
         }
     }
 
-    /// Whether the answer seems to come from another node than the one that was dialed.
+    /// Whether the peer may have left this address: something else answers, or nothing does.
     pub(crate) fn is_of_other_node(&self) -> bool {
         use RefusalReason::{SameNode, TimedOut, WrongCluster, WrongGroup, WrongMagic, WrongNode};
         match self {

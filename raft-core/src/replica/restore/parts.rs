@@ -1,7 +1,7 @@
-//! Splits a backup restore into proposals, its *parts*, without starving ordinary writes. The parts
-//! are a *begin*, the backup's *chunks*, and an *end* or an *abort*.
+//! Builds and sizes the proposals of a backup restore, its *parts*, without starving ordinary writes.
+//! The parts are a *begin*, the backup's *chunks*, and an *end* or an *abort*.
 //!
-//! The parts take at most half of the space for unapplied entries, so that writes have the other
+//! The chunks take at most half of the space for unapplied entries, so that writes have the other
 //! half.
 
 use tokio::sync::oneshot;
@@ -44,7 +44,7 @@ impl Parts {
         (parts, answer)
     }
 
-    /// At most `count` entries that change nothing.
+    /// At most `count` no-op entries, which advance the log past the backup's last index.
     pub(crate) fn padding(raft: &Raft, count: u64) -> (Self, Answer) {
         // Pad with aborts of a restore at index zero, where none begins. Unlike a blank entry, an
         // abort has a response to wait for.

@@ -2,9 +2,9 @@
 //! affect.
 //!
 //! The verdict must equal that of counting the violations of all tables before and after the
-//! scripts, because other members and stored entries have that verdict. But a child table's
-//! violations change only when a statement affects it or one of its parents. So its first count can
-//! wait for such a statement, and without one neither count is needed.
+//! scripts, because every member, and every replay of the log, must accept or reject the same
+//! migration. But a child table's violations change only when a statement affects it or one of its
+//! parents. So it is first counted just before such a statement, and never if there is none.
 
 mod children;
 #[cfg(test)]
