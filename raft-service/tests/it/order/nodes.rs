@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::poll;
+use futures_util::future::poll_immediate;
 use parking_lot::Mutex;
 use raft_core::message::{Body, Message};
 use raft_core::node::TransferTarget;
@@ -146,7 +146,7 @@ async fn a_call_that_is_no_longer_polled_does_not_stop_its_successors() {
     let group = &members.groups[1];
 
     let mut neglected = pin!(group.execute((0, 1)));
-    assert!(poll!(&mut neglected).is_pending());
+    assert!(poll_immediate(&mut neglected).await.is_none());
     assert_eq!(round_trips(group.execute((0, 2))).await, (Ok(2), 2));
     assert_eq!(neglected.await, Ok(1));
     assert_eq!(members.final_numbers().await, [1, 2]);

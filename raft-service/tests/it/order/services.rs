@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use axum::Router;
 use futures_util::future::join_all;
-use futures_util::poll;
+use futures_util::future::poll_immediate;
 use raft_core::node::TransferTarget;
 use raft_service::testing::{Build, TestCluster};
 use raft_service::{Group, Groups, Service};
@@ -113,8 +113,8 @@ async fn a_call_that_is_dropped_on_an_idle_runtime_does_not_hold_the_session_up(
         runtime.block_on(async {
             let mut call = pin!(own.execute((1, 0)));
             // The second poll sends it.
-            if poll!(&mut call).is_pending() {
-                drop(poll!(&mut call));
+            if poll_immediate(&mut call).await.is_none() {
+                drop(poll_immediate(&mut call).await);
             }
         });
         runtime
