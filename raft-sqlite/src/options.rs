@@ -42,8 +42,9 @@ pub struct Options {
     pub idle_timeout: Duration,
     /// Called for each new connection, to register deterministic functions, collations and modules.
     /// An entry runs with those that its proposer has, and a member that lacks one of them waits
-    /// for an upgrade when it is needed. One that replaces a built-in function must not write to
-    /// the database.
+    /// for an upgrade when it is needed. One that has the name of a built-in function or module
+    /// must not write to the database, nor may a module whose name begins with `json_`, `jsonb_` or
+    /// `pragma_`.
     ///
     /// To keep every member serving, register a name in one release, and use it in the next. Keep
     /// it as long as a log may use it, and never change its results. A name that the proposer does
