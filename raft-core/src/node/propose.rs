@@ -68,7 +68,7 @@ impl Node {
     /// Replicates a command, and returns the response of this node's state machine when the command is
     /// committed and applied. Only a leader accepts commands; see [`ProposeOptions::forward`].
     ///
-    /// Waits as long as the command may still be committed; see [`ProposeOptions::deadline`]. If the future is
+    /// Waits as long as the command may still be committed; see [`Node::propose_within`]. If the future is
     /// dropped, the command may or may not be applied.
     ///
     /// # Overload
@@ -91,11 +91,24 @@ impl Node {
         self.propose_with(command, ProposeOptions::new()).await
     }
 
-    /// As [`Node::propose`], with options.
+    /// As [`Node::propose`], but waits at most for `deadline` in total.
     ///
     /// # Errors
     /// As [`Node::propose`], and [`ProposeError::TimedOut`]: its outcome is [`Outcome::NeverApplied`] only
     /// if the command was certainly never appended.
+    pub async fn propose_within(
+        &self,
+        command: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Applied, ProposeError> {
+        let options = ProposeOptions::new().deadline(deadline);
+        self.propose_with(command, options).await
+    }
+
+    /// As [`Node::propose`], with options.
+    ///
+    /// # Errors
+    /// As [`Node::propose_within`].
     pub async fn propose_with(
         &self,
         command: impl Into<Bytes>,

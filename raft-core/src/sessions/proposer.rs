@@ -53,10 +53,7 @@ impl Proposer for Vec<Node> {
             .filter(|node| leadership(node).role == RoleName::Leader)
             .max_by_key(|node| leadership(node).term);
         match leader {
-            Some(leader) => {
-                let options = ProposeOptions::new().deadline(within);
-                leader.propose_with(command, options).await
-            }
+            Some(leader) => leader.propose_within(command, within).await,
             None if running.count() == 0 => Err(ProposeError::Stopped {
                 reason: StopReason::Shutdown,
                 outcome: Outcome::NeverApplied,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::config::Config;
-use raft_core::node::{Outcome, ProposeError, ProposeOptions};
+use raft_core::node::{Outcome, ProposeError};
 use raft_test_support::{Book, Cluster, assert_matches, cluster_test, soon, succeeds};
 
 #[cluster_test(start_paused = true)]
@@ -47,10 +47,7 @@ async fn a_deadline_that_passes_after_the_append_leaves_the_outcome_unknown() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
     let deadline = Duration::from_millis(20);
-    let error = cluster
-        .node(leader)
-        .propose_with("late", ProposeOptions::new().deadline(deadline))
-        .await;
+    let error = cluster.node(leader).propose_within("late", deadline).await;
     let error = error.unwrap_err();
     assert_matches!(error, ProposeError::TimedOut { appended: Some(_) });
     assert_eq!(error.outcome(), Outcome::Unknown);
@@ -60,10 +57,7 @@ async fn a_deadline_that_passes_after_the_append_leaves_the_outcome_unknown() {
 async fn a_deadline_that_has_passed_already_means_never_applied() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
-    let error = cluster
-        .node(1)
-        .propose_with("late", ProposeOptions::new().deadline(Duration::ZERO))
-        .await;
+    let error = cluster.node(1).propose_within("late", Duration::ZERO).await;
     let error = error.unwrap_err();
     assert_matches!(error, ProposeError::TimedOut { appended: None });
     assert_eq!(error.outcome(), Outcome::NeverApplied);
