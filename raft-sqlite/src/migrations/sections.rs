@@ -30,10 +30,9 @@ struct Marker {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// It begins a section.
-    Tool { is_dbmate: bool },
-    /// It may be a marker of dbmate with a remark, or a sentence that begins like one.
-    Remarked,
-    /// Its direction is only a part of a word, as in `-- migrate:downgrade`.
+    Tool,
+    /// It may be a tool's marker with a remark, or a sentence that begins like one. Or its direction
+    /// is only a part of a word, as in `-- migrate:downgrade`.
     Unclear,
     /// A mere `-- Up` or `-- Down`.
     Plain,
@@ -54,7 +53,6 @@ struct Reading {
     has_plain_markers: Option<bool>,
     /// The first comment that may have begun an up section, or the last marker of a tool that has.
     up: Option<Kind>,
-    has_dbmate_up: bool,
 }
 
 impl Reading {
@@ -62,15 +60,12 @@ impl Reading {
     /// Returns `false` if it is unclear whether the marker begins a section, because either guess
     /// could lose data.
     fn follow(&mut self, marker: Marker, sql: &str, rest: &str) -> bool {
-        let may_begin_down = || !self.only_adds && !has_down_marker(rest);
-
         match (marker.kind, marker.is_down) {
-            (Kind::Tool { is_dbmate }, is_down) => {
+            (Kind::Tool, is_down) => {
                 self.has_plain_markers.get_or_insert(false);
                 if !is_down {
                     self.up = Some(marker.kind);
                 }
-                self.has_dbmate_up |= is_dbmate && !is_down;
                 self.is_in_down = is_down;
             }
             (Kind::Plain, false) => {
@@ -87,20 +82,16 @@ impl Reading {
                 let may_end_up = match (self.up, marker.kind) {
                     (Some(_), Kind::Plain) => true,
                     // A tool takes only its own markers, and two sentences are not a pair of them.
-                    (None | Some(Kind::Tool { .. }), _) | (Some(Kind::Prose), Kind::Prose) => false,
+                    (None | Some(Kind::Tool), _) | (Some(Kind::Prose), Kind::Prose) => false,
                     (Some(_), _) => true,
                 };
                 let is_between_statements =
                     !is_preamble(sql) && ends_statement(sql) && has_code(rest);
+                let may_begin_down = || may_undo(sql, rest) && !has_down_marker(rest);
                 return self.is_in_down
                     || !(may_end_up && is_between_statements && may_begin_down());
             }
-            (Kind::Remarked, true) if self.has_dbmate_up && may_begin_down() => {
-                self.is_in_down = true;
-            }
-            (Kind::Remarked | Kind::Unclear, is_down) => {
-                return is_down == self.is_in_down || !has_code(rest);
-            }
+            (Kind::Unclear, is_down) => return is_down == self.is_in_down || !has_code(rest),
         }
         true
     }
@@ -204,12 +195,11 @@ fn marker(line: &str) -> Option<Marker> {
         .split_whitespace()
         .all(|part| part.trim_end_matches(':').contains(':') || words(part).is_empty());
 
-    let kind = if !matches!(direction, "up" | "down") {
-        Kind::Unclear
-    } else if is_exact || is_aside || has_only_options {
-        Kind::Tool { is_dbmate }
+    let is_whole_word = matches!(direction, "up" | "down");
+    let kind = if is_whole_word && (is_exact || is_aside || has_only_options) {
+        Kind::Tool
     } else {
-        Kind::Remarked
+        Kind::Unclear
     };
     Some(Marker { kind, is_down })
 }
@@ -250,6 +240,17 @@ fn is_preamble(sql: &str) -> bool {
     is_each_statement(sql, |statement| {
         matches!(statement, [] | ["pragma" | "begin", ..])
     })
+}
+
+/// Whether the `rest` of a script could undo its first part. What was only added is undone only by
+/// dropping or deleting it.
+fn may_undo(first: &str, rest: &str) -> bool {
+    let removes_nothing = is_each_statement(rest, |statement| match statement {
+        // A foreign key or a trigger may have these words.
+        ["create", ..] | ["alter", "table", _, "add", ..] => true,
+        _ => !statement.contains(&"drop") && !statement.contains(&"delete"),
+    });
+    !(only_adds(first) && removes_nothing)
 }
 
 fn only_adds(sql: &str) -> bool {

@@ -92,7 +92,9 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         ("-- Up: users", "-- Down"),
         ("-- Up: users", "-- Down: drop the table"),
         ("-- migrate:up", "-- Down"),
+        ("-- Up", "-- Down section"),
         ("-- migrate:up", "-- migrate:down_a"),
+        ("-- migrate:up", "-- Migrate: down to one table"),
         ("-- +goose Up", "-- Migrate: down script"),
         ("-- migrate:up", "-- Migrate: down to b\n-- migrate:down"),
     ] {
@@ -100,6 +102,13 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         let reason = migrated(&script, 2).err().expect(&script);
         assert!(reason.contains("line 3 may or may not"), "{reason}");
     }
+}
+
+#[test]
+fn an_update_may_undo_an_update() {
+    let script = "-- Up\nUPDATE a SET n = n * 100;\n-- Down section\nUPDATE a SET n = n / 100;";
+    let reason = migrated(script, 2).err().unwrap();
+    assert!(reason.contains("line 3 may or may not"), "{reason}");
 }
 
 #[test]
@@ -111,11 +120,12 @@ fn the_rest_of_a_script_can_settle_an_unclear_comment() {
         // An up marker of the same tool.
         format!("-- Migrate: Up\n{FIRST}{SECOND}-- Migrate: Down (rollback)\n{DROP}"),
         format!("-- Migrate: Up (apply)\n{FIRST}{SECOND}-- Migrate: Down (undo)\n{DROP}"),
-        format!("-- migrate:up\n{FIRST}{SECOND}-- migrate: down script\n{DROP}"),
         // Nothing is undone.
         format!("-- Votes\n\n-- up\n{FIRST}-- down\n{SECOND}"),
         format!("-- Up votes\n{FIRST}-- Down votes\n{SECOND}"),
         format!("-- Votes\n-- up\n{FIRST}-- down\n{SECOND}INSERT OR IGNORE INTO b VALUES (1);"),
+        format!("-- Up\n{FIRST}-- Down votes start at zero\nUPDATE a SET n = 0;\n{SECOND}"),
+        format!("-- Up\n{FIRST}-- Down votes\nCREATE TABLE b(n REFERENCES a ON DELETE CASCADE);"),
         // No statement precedes it.
         format!("-- Up: two tables\n-- Down: not supported\n{FIRST}{SECOND}{DELETE}"),
         // The script is written for a tool.
