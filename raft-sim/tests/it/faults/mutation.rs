@@ -48,7 +48,7 @@ pub(crate) enum Finder {
     Unit(String),
     /// `found by core NAME`: this integration test of `raft-core` fails.
     Core(String),
-    /// `found by wal NAME`: this integration test of `raft-store-wal` fails.
+    /// `found by wal NAME`: this test of the WAL in `tests/backends` fails.
     Wal(String),
     /// `found by cluster FILTER`: one of these unit tests of `raft-cluster` fails, with all seeds of its simulation.
     Cluster(String),
