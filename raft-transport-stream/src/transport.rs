@@ -1,7 +1,16 @@
-//! [`StreamTransport`]: implements `Transport` on any [`Streams`].
+//! [`StreamTransport`]: implements [`Transport`] on any kind of byte stream ([`Streams`]).
 //!
-//! Its methods never wait for the network. They put messages into the queue of a peer and lane, and
-//! start the tasks that dial, listen and send snapshots.
+//! A node must never wait for the network, and a large message must not delay a heartbeat. So
+//! sending only puts the message into a bounded queue, or drops it if the queue is full. Raft
+//! retries what is lost. For each queue, a background task dials the peer and writes the messages.
+//!
+//! Traffic is split into [*lanes*](Lane), each with its own stream. A peer has one queue for the
+//! control lane (heartbeats, votes, replies) and one for the bulk lane (entries). A snapshot
+//! bypasses these queues, and gets its own task. A listener task accepts the peers' streams, whose
+//! messages go to the node's [`Inbox`].
+//!
+//! The transport serves either a *lone node*, which runs one replica of one group, or a
+//! [*host*](raft_core::host::Host), which runs replicas of many groups over shared streams.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,9 +46,10 @@ use crate::stats::{Counters, TransportStats};
 use crate::streams::Streams;
 use crate::streams::tasks::Tasks;
 
-/// Carries messages between nodes over byte streams. See the crate's documentation.
+/// A [`Transport`] over the byte streams of a [`Streams`] implementation. It adds the handshake,
+/// bounded queues, reconnection and snapshot transfer: see the [crate's documentation](crate).
 ///
-/// Dropping it stops it.
+/// It can be started only once. Dropping it stops it.
 pub struct StreamTransport {
     config: TransportConfig,
     streams: Arc<dyn Streams>,
@@ -50,17 +60,19 @@ pub struct StreamTransport {
 enum Lifecycle {
     New,
     Running(Running),
+    /// Keeps the tasks, so that `ended` can wait for them. `None` if there never were any.
     Stopped(Option<Tasks>),
 }
 
 struct Running {
     context: Arc<Context>,
-    /// The lanes of a lone node.
+    /// A lone node's outgoing queues, by peer and lane. Empty in a host.
     queues: BTreeMap<(NodeId, Lane), Arc<Queue>>,
-    /// The lanes of a host.
+    /// A host's outgoing queues. Empty in a lone node.
     routes: Routes,
-    /// Whether [`Transport::set_members`] was called. A wrapper that is older than that method does
-    /// not forward it.
+    /// Whether [`Transport::set_members`] was called. An application's wrapper around this
+    /// transport may not forward that call. The members' addresses are then taken from the
+    /// outgoing messages.
     knows_members: bool,
 }
 
@@ -104,6 +116,7 @@ impl StreamTransport {
         self.state.lock()
     }
 
+    /// Starts the streams and the listener task, for a lone node or a host.
     fn begin(&self, local: Identity, is_host: bool, inbox: Inbox) -> io::Result<()> {
         let misuse = |text: String| io::Error::new(io::ErrorKind::InvalidInput, text);
         let runtime = Handle::try_current().map_err(|error| misuse(error.to_string()))?;
@@ -265,6 +278,7 @@ impl Transport for StreamTransport {
 }
 
 impl Running {
+    /// Queues a Raft message on its lane. Drops and counts it if it cannot be queued.
     fn send(&mut self, to: &Peer, epoch: RecoveryEpoch, message: Message) {
         let (context, config) = (&self.context, &self.context.config);
         let lane = if message.body.is_control() {
@@ -287,6 +301,7 @@ impl Running {
         self.count_loss(to, is_queued);
     }
 
+    /// Queues a message from this host to a different host, which is not addressed to any group.
     fn send_host_message(&mut self, to: &Peer, data: Bytes) {
         if data.len() > HOST_MESSAGE_BYTES_MAX {
             self.context.counters.dropped_too_large.add(1);
@@ -303,7 +318,8 @@ impl Running {
         self.context.tasks.spawn(sending);
     }
 
-    /// `is_queued` is `None` if there was no queue.
+    /// Counts a message that was dropped. `is_queued` is `Some(false)` if the queue was full, and
+    /// `None` if the peer has no known address.
     fn count_loss(&self, to: &Peer, is_queued: Option<bool>) {
         match is_queued {
             Some(true) => {}
@@ -315,8 +331,8 @@ impl Running {
         }
     }
 
-    /// Calls `put` with the queue for `to` on this lane, and the address of that node. `None` if no
-    /// address is known.
+    /// Calls `put` with the queue for `to` on this lane, and that peer's address. The first use
+    /// creates the queue and its sender task. Returns `None` if no address is known.
     fn with_queue<T>(
         &mut self,
         (to, group): (&Peer, Option<GroupId>),
@@ -334,8 +350,8 @@ impl Running {
             return routes.with_queue(context, (to, group), lane, put);
         }
         if !*knows_members && !to.address.is_empty() {
-            // Otherwise a duplicate that dials first would be mistaken for the member, and the real
-            // member would be rejected.
+            // Otherwise a second process with the member's ID could dial first and be mistaken for
+            // the member, and the real member would be rejected.
             context.contacts.of(to.id).set_recorded(&to.address);
         }
 

@@ -1,7 +1,11 @@
-//! The error of a write.
+//! The error of a write, classified so that the retry loop knows what to do next.
 //!
-//! After a failed attempt, a lane must decide whether to retry, and whether the command may already be in the log. So
-//! each error has a [`Kind`] for those decisions, beside the cause that the caller gets.
+//! A write is a *call*, and each try to get its command into the log is an *attempt*. The calls of one task wait in a
+//! FIFO queue, the task's [*lane*](super::lane), which retries them in order. (The transports' lanes are unrelated.)
+//!
+//! After a failed attempt, the lane must know whether a retry can succeed, and whether the command may still reach the
+//! log. The failure can come from the local node or, as an HTTP [`Problem`], from a different host. [`CallError`] gives
+//! both sources one [`Kind`] for the lane to decide by, and keeps the original cause for the caller.
 
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
@@ -16,28 +20,30 @@ pub(crate) struct CallError {
     cause: Box<Cause>,
 }
 
-/// The class of an error, which decides what a lane does next. The names of the variants are sent between hosts.
+/// The class of an error, which decides whether and when the call is retried. The names of the variants are sent
+/// between hosts, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
-    /// The node has no room for the command, or has rejected an earlier one of the attempt.
+    /// Backpressure: the node has no room for the command, or has rejected an earlier command of the same attempt.
     Busy,
     /// A transient failure: the attempt had no effect, and a later one may succeed.
     Passing,
     /// The deadline passed before the command was appended.
     Late,
-    /// A member's program does not know the command, so the command waits for that member's upgrade.
+    /// A member runs a build that does not know the command, so the command waits for that member's upgrade.
     HeldBack,
     /// The command was appended, and may be committed.
     Appended,
-    /// The command was sent, and may still be on its way to the log.
+    /// The command was sent without a reply, and may still be on its way to the log.
     Lost,
-    /// The program of the node does not know the command.
+    /// The node's own build does not know the command.
     UnknownCommand,
+    /// The command exceeds the size limit.
     TooLarge,
     /// The idempotency key belongs to a different command.
     NameReused,
-    /// The other host runs 0.1.8, and so takes only single commands.
+    /// The host that the call is forwarded to runs release 0.1.8, which takes single commands instead of batches.
     PreviousRelease,
     /// A permanent failure: no further attempt can succeed.
     Lasting,
@@ -47,10 +53,12 @@ pub(crate) enum Kind {
 enum Cause {
     /// The error of a local replica.
     Session(SessionError),
+    /// Any other error, such as the response of a different host.
     Other(Problem),
 }
 
 impl Kind {
+    /// Whether a later attempt may succeed.
     pub(super) fn is_transient(self) -> bool {
         matches!(
             self,
@@ -74,6 +82,7 @@ impl CallError {
         Self { kind, ..self }
     }
 
+    /// Whether the command may have been applied despite this error.
     pub(super) fn outcome(&self) -> Outcome {
         match &*self.cause {
             Cause::Session(error) => error.outcome(),
@@ -81,6 +90,7 @@ impl CallError {
         }
     }
 
+    /// Whether the session has expired. The group needs the session to recognize a retried command.
     pub(super) fn is_expired(&self) -> bool {
         matches!(*self.cause, Cause::Session(SessionError::Expired { .. }))
     }

@@ -1,5 +1,22 @@
-//! The routes that list, create, restart and delete a host's replicas, and the middleware that
-//! finds the replica for `/groups/{group}/...`.
+//! The admin routes that manage the replicas of a *host*: a process that runs many Raft groups.
+//!
+//! | route | effect |
+//! |---|---|
+//! | `GET /groups` | Lists this host's replicas, one page at a time. |
+//! | `POST /groups` | Creates a group with explicit members. |
+//! | `POST /groups/{group}/restart` | Restarts this host's replica. |
+//! | `POST /groups/{group}/destroy` | Deletes the whole group, on all its members. |
+//! | `POST /groups/{group}/discard` | Deletes only this host's replica. |
+//!
+//! The handlers call the `Host`, and add the checks that need knowledge of other hosts. Some of it
+//! comes from the [*directory*](Directory), the cluster's replicated list of hosts and groups, if
+//! the cluster has one. The query parameter `accept_loss` skips the checks of a deletion.
+//!
+//! A *rival* is a replica that has the ID of a group in the directory, but was bootstrapped
+//! separately. Its log is unrelated, so the recorded group does not depend on it.
+//!
+//! [`find_replica`] is the middleware that resolves `{group}` for the routes that work on one
+//! replica.
 
 use axum::Json;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
@@ -23,10 +40,11 @@ use crate::server::host_state::{HostAdminState, HostApi};
 use crate::server::replica::Addressed;
 use crate::server::survey::ANSWER_WITHIN;
 
-/// The group that the path names.
+/// Extracts the group ID from the `{group}` segment of the request's path.
 pub(super) struct GroupInPath(pub(super) GroupId);
 
-/// Tells the routes of a group which replica the request is for.
+/// Looks up this host's replica of the group in the path, and stores the result in the request as
+/// an [`Addressed`]. A failure is stored too, for the handler to return after the permission check.
 pub(super) async fn find_replica(
     (State(api), named): (State<HostApi>, Result<GroupInPath, Problem>),
     mut request: Request,
@@ -44,7 +62,8 @@ pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<Gr
     Ok(Json(page(&api, &uri).await?))
 }
 
-/// The page of any host's replicas. `path` is that of the list, with its query.
+/// One page of the replicas of `host`, which is this host or a different one. `path` is the path
+/// and query of the list request.
 pub(super) async fn page_at(
     api: &HostAdminState,
     host: u64,
@@ -89,6 +108,8 @@ async fn page(api: &HostAdminState, uri: &Uri) -> Result<GroupList, Problem> {
     }
 }
 
+/// Creates a group with the members in the request. With a directory, it first checks that no other
+/// host uses the ID.
 pub(super) async fn create(
     State(api): State<HostApi>,
     uri: Uri,
@@ -123,6 +144,8 @@ pub(super) async fn restart(
     report(&api, group).await
 }
 
+/// Deletes a group on all its members. The response says whether the group committed its
+/// destruction, or this host acted alone.
 pub(super) async fn destroy(
     State(api): State<HostApi>,
     GroupInPath(group): GroupInPath,
@@ -160,8 +183,9 @@ pub(super) async fn destroy(
     }))
 }
 
-/// Whether the destruction must go through the group's log. A named group must not come back after
-/// its destruction was acknowledged, so this host may not act alone.
+/// Whether the destruction must be committed in the group's log. `Host::destroy` can act without a
+/// quorum, but a member that misses that could bring the group back. That must not happen to a
+/// group that was created by name, once its destruction was acknowledged.
 async fn must_commit_destruction(
     api: &HostAdminState,
     directory: &Directory,
@@ -171,7 +195,7 @@ async fn must_commit_destruction(
         return Ok(false);
     };
     let Some(record) = directory.cached(group) else {
-        // After a restart, this host's copy may lack the record.
+        // After a restart, this host's copy of the directory may lack the record.
         return Ok(directory.ready_id().is_none() && is_name_of(group, &summary.info.label));
     };
 
@@ -187,6 +211,8 @@ async fn must_commit_destruction(
     Ok(has_name && !may_act_alone && !is_confirmed_rival(api, group).await?)
 }
 
+/// Deletes this host's replica, after checking that the group can do without it. The host keeps a
+/// copy of the replica's data, unless the query has `erase` or no copy can be made.
 pub(super) async fn discard(
     State(api): State<HostApi>,
     GroupInPath(group): GroupInPath,
@@ -227,7 +253,8 @@ pub(super) async fn discard(
     }))
 }
 
-/// The number of the host's newest copy of a group, if it is later than `after`.
+/// The number of the newest copy that this host has kept of a deleted replica of `group`. `None` if
+/// there is no copy with a number above `after`.
 async fn newest_copy(
     api: &HostAdminState,
     group: GroupId,
@@ -255,7 +282,8 @@ pub(super) async fn report(
     Ok(Json(GroupReport::of(&summary)))
 }
 
-/// Rejects an unknown parameter, because a mistyped filter would select every group.
+/// Parses the query of a list request. Rejects an unknown parameter, because a mistyped filter
+/// would select every group.
 pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
     const ID: &str = "an id";
 

@@ -1,4 +1,14 @@
-//! Turns each kind of state machine into one function that opens it, whatever its types.
+//! Hides the type of an application's state machine behind one function that opens it.
+//!
+//! An application's state machine may be in memory or on disk, synchronous or async, and has its own command and
+//! response types. The code that starts replicas should not be generic over all that. So each constructor of `Group`
+//! and `Groups` builds an [`Opener`], whose function returns two type-erased values:
+//!
+//! - the state machine, wrapped so that it decodes commands and applies a retried command only once;
+//! - its *view*: the value from which the application reads, such as the shared state or a database reader.
+//!
+//! The types are known only here, so the constructors also record the [`Shape`]: the encoded layout of the commands
+//! and responses, by which a node detects an incompatible build.
 
 use std::sync::Arc;
 
@@ -16,30 +26,38 @@ use crate::edits::by_name::LostFields;
 use crate::edits::shape::{Program, Sampler, Shape};
 use crate::state::{InMemory, LoadContext, Replicated, StateCodec, StateType, state_type_of};
 
-/// Makes the machine of a replica, at each of its starts.
+/// Opens a replica's state machine each time the replica starts, and describes that machine.
 #[derive(Clone)]
 pub(crate) struct Opener {
     pub(super) open: Arc<Open>,
-    /// Whether the application opens the machine. It may then create files, and the view is a reader of its own.
+    /// Whether the application's own function opens the machine. That function may create files, and returns a separate
+    /// reader as the view. If `false`, the view is the `Replicated` state itself.
     pub(super) is_custom: bool,
     /// Whether the machine continues from its own files after a restart.
     pub(crate) is_on_disk: bool,
     /// Whether opening blocks until the service's runtime has completed a future.
     pub(super) is_async: bool,
+    /// The shape and command version of this build, which the node records and announces to its peers.
     pub(crate) program: Program,
+    /// Collects real values from applied commands, for the parts of the shape that the types alone do not reveal.
     pub(crate) sampler: Arc<Sampler>,
+    /// The `ByName` fields that the application has removed on purpose, and that old log entries may still have.
     pub(crate) lost_fields: LostFields,
-    /// Set if the state is `Replicated`, or has a `StateCodec`.
+    /// What the library needs to check and load the state's snapshots. `None` unless the state is `Replicated`, or has
+    /// a [`StateCodec`].
     pub(crate) replicated: Option<(StateType, Arc<LoadContext>)>,
 }
 
+/// Opens the state machine of one replica, and returns it with its view.
 pub(super) type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
 
-/// Without the check, every replica would reject a restored backup that has a dropped field.
+/// The error for a machine that has a codec and no `restore_check`. Without that check, a backup with a field that
+/// this build lacks would be restored, and then rejected by every replica.
 const NO_RESTORE_CHECK: &str =
     "the state machine has a StateCodec and no `restore_check`: return that of the codec";
 
 impl Opener {
+    /// For a [`Replicated`] state. `initial` returns the state of a new group.
     pub(crate) fn in_memory<S: Replicated>(
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
     ) -> Self {
@@ -65,6 +83,7 @@ impl Opener {
         }
     }
 
+    /// For a machine in memory that writes its own snapshots. `open` returns the machine and its view.
     pub(crate) fn of_machine<M: TypedStateMachine, R: Send + Sync + 'static>(
         retired_fields: &'static [&'static str],
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
@@ -79,6 +98,7 @@ impl Opener {
         Self::custom(open, shape, M::COMMAND_VERSION)
     }
 
+    /// For a machine that keeps its state in its own database. `open` returns the machine and its view.
     pub(crate) fn on_disk<M: DurableStateMachine, R: Send + Sync + 'static>(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
@@ -95,6 +115,7 @@ impl Opener {
         }
     }
 
+    /// As [`Self::of_machine`], for an async machine.
     pub(crate) fn of_async_machine<M: AsyncStateMachine, R: Send + Sync + 'static>(
         retired_fields: &'static [&'static str],
         open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
@@ -115,6 +136,7 @@ impl Opener {
         }
     }
 
+    /// As [`Self::on_disk`], for an async machine.
     pub(crate) fn on_disk_async<M: AsyncDurableStateMachine, R: Send + Sync + 'static>(
         open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
@@ -134,6 +156,8 @@ impl Opener {
         }
     }
 
+    /// As [`Self::of_machine`], for a machine that encodes its snapshots with `codec`. The library then checks that
+    /// loading a snapshot drops no data.
     pub(crate) fn of_checked_machine<T: 'static, M: TypedStateMachine, R: Send + Sync + 'static>(
         codec: StateCodec<T>,
         open: impl Fn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
@@ -156,6 +180,7 @@ impl Opener {
         }
     }
 
+    /// As [`Self::of_checked_machine`], for an async machine.
     pub(crate) fn of_checked_async_machine<
         T: 'static,
         M: AsyncStateMachine,
@@ -182,6 +207,7 @@ impl Opener {
         }
     }
 
+    /// The defaults that the other constructors adjust: a synchronous machine in memory, opened by the application.
     pub(super) fn custom(open: Arc<Open>, shape: Shape, command_version: u16) -> Self {
         Self {
             open,

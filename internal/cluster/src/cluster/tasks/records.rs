@@ -1,11 +1,23 @@
-//! Reconciles this host's replicas with the directory's records.
+//! The background task that keeps this host's replicas and the directory's records in agreement.
 //!
-//! The groups' own logs are the authority, so the records fall behind whenever a group changes.
-//! This task reports each difference, and the directory adopts a group that has no record.
+//! The [*directory*](crate::cluster) is a Raft group that has a *record* of every other group: its
+//! name, members and [`Phase`]. Each group's own log is the authority, so a record falls behind
+//! when its group changes. A replica falls behind when its host misses a creation or a destruction.
 //!
-//! In the other direction, it takes a replica out of service and keeps a copy of its data. It does
+//! Each round compares the groups in the task's backlog with their records, in both directions:
+//!
+//! - [`news`] finds what the directory should learn, such as new members or a group without a
+//!   record.
+//! - [`duty`] finds what this host should do: start a replica, discard one, or leave a [`Note`] in
+//!   the record, for example that its replica is missing.
+//!
+//! To *discard* a replica is to take it out of service and keep a copy of its data. The task does
 //! so only if no caller was ever given the group, if the group has committed its destruction, or if
 //! the group was *forgotten* (given up as lost) and cannot return.
+//!
+//! A new, rebuilt or recovered directory may lack records, so it holds a *census*, in which every
+//! host reports all its groups. This task makes that report. It starts and discards no replica
+//! until the census is complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,17 +47,20 @@ use crate::cluster::verdict::note_report;
 /// How long to wait before acting on a difference that usually resolves by itself.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// The task's state between rounds.
 #[derive(Default)]
 pub(super) struct Records {
+    /// The groups to compare in the next round.
     backlog: Backlog,
-    /// The groups to compare again, because they have such a difference, and when it was first
-    /// seen.
+    /// The groups with an unresolved difference, and when it was first seen. They are compared
+    /// again once [`GRACE`] has passed.
     doubted: BTreeMap<u64, Instant>,
 }
 
 /// What to do after comparing a batch of replicas with their records.
 #[derive(Default)]
 struct Reconciliation {
+    /// The changes to propose to the directory.
     commands: Vec<Command>,
     /// The groups whose replica is to be taken out of service.
     discards: Vec<u64>,
@@ -139,6 +154,7 @@ impl Records {
         Ok(())
     }
 
+    /// Compares these groups with their records, and acts on the differences.
     async fn reconcile(
         &mut self,
         local: &LocalContext,
@@ -150,8 +166,8 @@ impl Records {
             return Ok(());
         }
 
-        // Before acting, refresh the copy and compare again. The copy may be far behind, for
-        // example after a disk loss.
+        // Before acting, refresh this host's copy of the directory and compare again. The copy
+        // may be far behind, for example after a disk loss.
         current.refresh().await?;
         let duties = self.compare(local, current, groups).await?;
         current.update(duties.commands).await?;
@@ -175,6 +191,7 @@ impl Records {
         Ok(())
     }
 
+    /// Decides what to do about these groups, from this host's copy of the directory.
     async fn compare(
         &mut self,
         local: &LocalContext,
@@ -197,8 +214,8 @@ impl Records {
                 && view.leader.is_some_and(|it| state.is_retired(it.get()))
                 && state.groups.contains_key(&id)
             {
-                // The group's leader is on a retired host, which has no directory until a record
-                // lists it as a member again. So report in the leader's place.
+                // The group's leader is on a retired (removed) host, which has no directory until a
+                // record lists it as a member again. So report in the leader's place.
                 let report = GroupChange::of_member(view, local.options.default_replicas());
                 duties
                     .commands
@@ -241,7 +258,8 @@ impl Records {
     }
 }
 
-/// The report that this host can make about a group, given its replica or tombstone.
+/// What this host can tell the directory about a group, if anything. `holding` is what the host has
+/// of the group: a replica, the tombstone of a destroyed one, or nothing.
 fn news(state: &DirectoryData, holding: &Holding, replicas: u8) -> Option<GroupChange> {
     let Holding::Replica(view) = holding else {
         return GroupChange::of_tombstone(holding);
@@ -370,10 +388,14 @@ fn is_of_attempt(view: &ReplicaView, entry: &GroupEntry) -> bool {
     *view.info.label == entry.label && (has_same_hosts || is_empty(view))
 }
 
+/// Whether the replica waits for its group's first leader, and so has no data. The *bootstrap id*
+/// is a random number from a group's first election, which tells groups with the same id apart.
 fn is_empty(view: &ReplicaView) -> bool {
     view.bootstrap.is_none() && view.state == GroupState::Leaderless
 }
 
+/// Whether the replica is a leaderless remainder of the destroyed group in `entry`, which no
+/// operator has brought back or recovered since.
 fn has_missed_destruction(view: &ReplicaView, entry: &GroupEntry) -> bool {
     let is_same_group = match view.bootstrap {
         Some(_) => view.bootstrap == entry.bootstrap,
@@ -390,9 +412,8 @@ fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
     is_empty(view) && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
 }
 
-/// While the directory collects the hosts' groups (the census): reports the hosts that this one
-/// knows, and its copies of former directories. Those copies are the only trace of groups whose
-/// hosts are all lost.
+/// During a census, tells the directory which hosts this one knows, and what its copies of earlier
+/// directories contain. Those copies are the only trace of groups whose hosts are all lost.
 async fn tell_former_knowledge(
     local: &LocalContext,
     current: &CurrentReplica,
