@@ -65,6 +65,7 @@ impl AddressForm {
     /// # Errors
     /// [`AddressError`] for the first address that is malformed, or is the address of a different
     /// member.
+    #[doc(hidden)]
     pub fn check_members(
         self,
         next: &Membership,

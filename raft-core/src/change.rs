@@ -325,6 +325,7 @@ impl MembershipChange {
     ///
     /// # Errors
     /// [`ChangeError`] if the change is impossible. Nothing has changed then.
+    #[doc(hidden)]
     pub fn first_step(&self, current: &Membership, at: LogId) -> Result<Membership, ChangeError> {
         if let Some(expected) = self.unchanged_since.filter(|expected| *expected != at) {
             return Err(ChangeError::Changed {

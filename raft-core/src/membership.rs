@@ -213,6 +213,7 @@ impl Membership {
     }
 
     /// Whether `incarnation` is the recorded one of `node`.
+    #[doc(hidden)]
     pub fn admits(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.incarnation(node) == Some(incarnation)
     }
@@ -234,6 +235,7 @@ impl Membership {
     }
 
     /// The voters whose incarnation is not recorded yet.
+    #[doc(hidden)]
     pub fn unrecorded(&self) -> impl Iterator<Item = NodeId> {
         let voters = self.voters.union(&self.outgoing).copied();
         voters.filter(|voter| self.incarnation(*voter).is_none())
@@ -242,6 +244,7 @@ impl Membership {
     /// The same group, with these incarnations of its voters recorded. For tests, and for tools
     /// that know the incarnations: a running group records them by itself.
     #[must_use]
+    #[doc(hidden)]
     pub fn with_incarnations<N, L>(&self, incarnations: impl IntoIterator<Item = (N, L)>) -> Self
     where
         N: Into<NodeId>,
@@ -279,6 +282,7 @@ impl Membership {
     /// Whether no incarnation is recorded yet. This is so for the membership with which a group is
     /// bootstrapped or recovered.
     #[doc(alias = "is_bootstrapping")]
+    #[doc(hidden)]
     pub fn is_founding(&self) -> bool {
         let mut members = self.members.values();
         members.all(|member| member.incarnation.is_none())
@@ -448,6 +452,7 @@ impl Membership {
     /// [destroyed](crate::host::Host::destroy). Its [goal](Self::goal) then names none of its
     /// members.
     #[inline]
+    #[doc(hidden)]
     pub fn is_being_destroyed(&self) -> bool {
         let goal = self.goal.as_ref();
         goal.is_some_and(|goal| !goal.voters.iter().any(|voter| self.contains(*voter)))
@@ -465,6 +470,7 @@ impl Membership {
     ///
     /// # Errors
     /// [`CodecError`] for anything else, a membership without voters included.
+    #[doc(hidden)]
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode("membership", bytes)
     }

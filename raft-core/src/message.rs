@@ -325,9 +325,11 @@ pub(crate) fn response_bytes(responses: &[(LogId, Bytes)]) -> usize {
 }
 
 /// The size that a message is taken to have besides its entries, in bytes.
+#[doc(hidden)]
 pub const MESSAGE_BYTES: usize = 128;
 
 /// The size that a command in [`Body::Propose`] is taken to have besides its payload, in bytes.
+#[doc(hidden)]
 pub const COMMAND_BYTES: usize = 10;
 
 impl Message {

@@ -72,6 +72,7 @@ impl ContentDigest {
 impl SnapshotMeta {
     /// Whether the leader of `term` can have such a snapshot: its last entry is not of a later
     /// term, and its membership is not after that entry.
+    #[doc(hidden)]
     pub fn is_possible_in(&self, term: Term) -> bool {
         let last = self.header.last.id;
         last.term <= term && self.header.membership_at.index <= last.index

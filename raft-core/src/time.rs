@@ -29,11 +29,13 @@ impl Timestamp {
     pub const ZERO: Self = Self(0);
 
     /// From nanoseconds since the clock's start.
+    #[doc(hidden)]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
     /// From milliseconds since the clock's start.
+    #[doc(hidden)]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000_000))
     }
@@ -45,6 +47,7 @@ impl Timestamp {
 
     /// This time minus `earlier`. Saturates at the clock's start.
     #[must_use]
+    #[doc(hidden)]
     pub fn before(self, earlier: Duration) -> Self {
         let nanos = u64::try_from(earlier.as_nanos()).unwrap_or(u64::MAX);
         Self(self.0.saturating_sub(nanos))

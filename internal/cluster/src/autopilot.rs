@@ -88,6 +88,7 @@ pub enum Mode {
 
 /// What the autopilot has decided to do about one dead member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Decision {
     /// The learner `spare` takes the place of the voter `dead`.
     Replace {
@@ -148,6 +149,7 @@ impl Autopilot {
     /// Decides what to do about the voter that has been dead the longest or, failing that, about
     /// such a learner. `None` if no member is dead, if a change is in progress, or if the report is
     /// not a leader's.
+    #[doc(hidden)]
     pub fn decide(&self, leader: &NodeReport) -> Option<Decision> {
         self.decide_by(&Verdict::new(leader, &[]))
     }

@@ -28,6 +28,7 @@ impl Retry {
     /// The default time for retries.
     pub const TIMEOUT: Duration = Duration::from_secs(10);
     /// The longest time for retries.
+    #[doc(hidden)]
     pub const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
     /// Retries for `timeout` from now on, or for less if the current request

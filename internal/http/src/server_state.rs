@@ -191,6 +191,7 @@ fn roomy_extensions() -> Extensions {
 
 /// An extractor that counts the open connections of the server.
 #[derive(Clone, Debug, Default)]
+#[doc(hidden)]
 pub struct OpenConnections(Weak<ServerState>);
 
 impl OpenConnections {

@@ -95,6 +95,7 @@ impl Failure {
 
     /// The corrupt files, if this failure comes from a state machine's report of a [corrupt
     /// state](raft_core::StateMachineError::corrupt).
+    #[doc(hidden)]
     pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
         self.corrupt_paths.as_deref()
     }

@@ -130,6 +130,7 @@ impl BackendConfig {
     ///
     /// # Errors
     /// [`BindError::NotCompiled`], [`BindError::Settings`].
+    #[doc(hidden)]
     pub fn transport_provider(&self) -> Result<Arc<dyn TransportProvider>, BindError> {
         let name = self.transport_name();
         match registry::transport(name.as_str()) {

@@ -80,6 +80,7 @@ impl StoreConfig {
     /// # Errors
     /// [`OpenError::NotRegistered`], [`OpenError::Unnamed`], and [`OpenError::Store`] if the
     /// directory cannot be listed.
+    #[doc(hidden)]
     pub fn try_detect(directory: impl Into<PathBuf>) -> Result<Option<Self>, OpenError> {
         let directory = directory.into();
         let found = detect::store_in(&directory, None)?;
@@ -233,6 +234,7 @@ impl StoreConfig {
     ///
     /// # Errors
     /// As [`Self::open_read_only`], and if the group is not there.
+    #[doc(hidden)]
     pub fn open_group_read_only(&self, group: GroupId) -> Result<ReadOnlyStores, OpenError> {
         if group == GroupId::default() {
             return self.open_read_only();
@@ -352,6 +354,7 @@ impl StoreConfig {
     ///
     /// # Errors
     /// [`OpenError`], which names the store that is there.
+    #[doc(hidden)]
     pub fn reject_other_store(&self) -> Result<(), OpenError> {
         let found = match detect::store_in(&self.directory, Some(self.name())) {
             // The store without a name may be this one, within a function of the program.

@@ -185,6 +185,7 @@ impl Medium {
     }
 
     /// From now on every sync reports success and does nothing.
+    #[doc(hidden)]
     pub fn lie(&self) {
         self.disk().is_lying = true;
     }

@@ -111,6 +111,7 @@ impl Config {
     }
 
     /// The settings that differ in `next`, for a node that runs with these settings.
+    #[doc(hidden)]
     pub fn changes_to(&self, next: &Self) -> Vec<SettingChange> {
         let both = self.settings().into_iter().zip(next.settings());
         let changed = both.filter(|(old, new)| old.value != new.value);

@@ -36,6 +36,7 @@ impl Entries {
 
     /// Copies these entries, followed by `next`, into a new allocation.
     #[must_use]
+    #[doc(hidden)]
     pub fn followed_by(&self, next: &[Entry]) -> Self {
         self.iter().chain(next).cloned().collect()
     }

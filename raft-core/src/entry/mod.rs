@@ -130,6 +130,7 @@ impl Payload {
     }
 
     /// A part of a restore with its encoding.
+    #[doc(hidden)]
     pub fn restoration(part: &Restoration) -> Self {
         let encoded = part.encode();
         // Decoding the encoded form makes both share its memory.
@@ -151,6 +152,7 @@ impl Payload {
     }
 
     /// The same bytes, shared.
+    #[doc(hidden)]
     pub fn shared_bytes(&self) -> Bytes {
         match self {
             Self::Blank => Bytes::new(),
@@ -160,6 +162,7 @@ impl Payload {
     }
 
     /// The part of a restore, if it is one.
+    #[doc(hidden)]
     pub fn as_restoration(&self) -> Option<&Restoration> {
         match self {
             Self::Restoration { part, .. } => Some(part),
@@ -198,6 +201,7 @@ impl Entry {
     }
 
     /// Creates the entry that follows `previous`. `committed` is the leader's commit index.
+    #[doc(hidden)]
     pub fn after_commit(
         previous: ChainLink,
         term: Term,
@@ -281,6 +285,7 @@ impl Entry {
     ///
     /// The position has this entry's term and checksum. Its index is after the backup's, and at
     /// least 2³² after this entry's.
+    #[doc(hidden)]
     pub fn landing(&self) -> Option<ChainLink> {
         Some(ChainLink {
             id: self.payload.as_restoration()?.landing(self.id)?,

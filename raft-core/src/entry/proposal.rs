@@ -29,6 +29,7 @@ impl Proposal {
 
     /// Raises the command version that a state machine must know to apply this proposal.
     #[must_use]
+    #[doc(hidden)]
     pub fn needing(self, command_version: u16) -> Self {
         Self {
             command_version: self.command_version.max(command_version),
@@ -50,6 +51,7 @@ impl Proposal {
     ///
     /// # Errors
     /// The actual checksum of the bytes, if it differs from `check`.
+    #[doc(hidden)]
     pub fn from_parts(bytes: Bytes, check: u32) -> Result<Self, u32> {
         let proposal = Self::command(bytes);
         match proposal.payload_check == check {
@@ -75,11 +77,13 @@ impl Proposal {
     }
 
     /// The checksum.
+    #[doc(hidden)]
     pub fn check(&self) -> u32 {
         self.payload_check
     }
 
     /// The payload's bytes, shared.
+    #[doc(hidden)]
     pub fn shared_bytes(&self) -> Bytes {
         self.payload.shared_bytes()
     }

@@ -68,6 +68,7 @@ impl FormerIncarnations {
 
     /// The record of a node that starts on empty stores. If the group knows the node, it has lost
     /// its disk.
+    #[doc(hidden)]
     pub fn of_empty_stores() -> Self {
         Self {
             stores_were_empty: true,
@@ -80,6 +81,7 @@ impl FormerIncarnations {
     }
 
     /// Whether `incarnation`, which is not this node's current one, is known to have ended.
+    #[doc(hidden)]
     pub fn include(&self, incarnation: Incarnation) -> bool {
         let latest = self.identity.map(|identity| identity.incarnation);
         self.unknown || latest == Some(incarnation) || self.earlier.contains(&incarnation)

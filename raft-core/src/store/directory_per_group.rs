@@ -95,6 +95,7 @@ impl DirectoryPerGroup {
 
     /// Whether `directory` has the layout of this store. The offline tools can then treat each
     /// `groups/ID` in it like the directory of a lone node.
+    #[doc(hidden)]
     pub fn is_in(directory: &Path) -> bool {
         [CATALOG, GROUPS]
             .iter()

@@ -60,7 +60,7 @@ pub enum FrameKind {
     Envelope = 10,
     /// Between hosts: a message that concerns no single group ([`Frame::host_message`]).
     HostMessage = 11,
-    /// Between hosts: a small snapshot ([`super::WholeSnapshot`]).
+    /// Between hosts: a small snapshot in one frame.
     WholeSnapshot = 12,
 }
 
@@ -232,6 +232,7 @@ impl Frame {
     }
 
     /// The control part.
+    #[doc(hidden)]
     pub fn control(&self) -> &[u8] {
         let control = self.bytes.get(FRAME_HEADER_BYTES..self.control_end);
         control.unwrap_or_default()

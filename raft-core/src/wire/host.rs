@@ -17,6 +17,7 @@ const EPOCH_BYTES: usize = 8;
 /// group. So a host that catches up needs no connection for each of its groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct WholeSnapshot {
     /// The recovery epoch of the sender's replica. The group is that of the frame.
     pub epoch: RecoveryEpoch,
@@ -50,6 +51,7 @@ impl OutBuffer {
     ///
     /// # Errors
     /// [`FrameError`] if it is too large to be encoded. The buffer is then unchanged.
+    #[doc(hidden)]
     pub fn put_whole_snapshot(
         &mut self,
         group: GroupId,
@@ -117,6 +119,7 @@ impl Frame {
     ///
     /// # Errors
     /// [`FrameError`] if the frame is not a whole snapshot, or a corrupt one.
+    #[doc(hidden)]
     pub fn whole_snapshot(&self) -> Result<WholeSnapshot, FrameError> {
         let control: WholeControl = self.control_as(FrameKind::WholeSnapshot, "whole snapshot")?;
         let data = self.verified_tail(control.check)?;

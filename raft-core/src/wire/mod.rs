@@ -36,7 +36,7 @@
 //! hello. A host also speaks [protocol 4](PROTOCOL_HOSTS): between two hosts, the lanes for
 //! messages serve all groups, and carry [`FrameKind::Envelope`] and [`FrameKind::HostMessage`] in
 //! place of [`FrameKind::Message`]. A connection for snapshots may carry any number of
-//! [`WholeSnapshot`]s in place of one offer with its chunks.
+//! [`FrameKind::WholeSnapshot`] frames in place of one offer with its chunks.
 
 mod frame;
 mod handshake;

@@ -149,6 +149,7 @@ impl ServerConfig {
 
     /// Whether the node repairs corrupt data by itself, as far as the file tells. Once the node has run in its cluster, the membership
     /// decides instead of `peers` and `join`.
+    #[doc(hidden)]
     pub fn repairs_itself(&self) -> bool {
         self.self_repair && (self.peers.len() > 2 || !self.join.is_empty())
     }

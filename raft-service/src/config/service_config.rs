@@ -282,6 +282,7 @@ impl ServiceConfig {
     }
 
     /// As [`ServerConfig::repairs_itself`], also for a file with `founders`.
+    #[doc(hidden)]
     pub fn repairs_itself(&self) -> bool {
         match self.founders.as_deref() {
             None | Some([]) => self.server.repairs_itself(),

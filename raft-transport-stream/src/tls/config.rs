@@ -131,6 +131,7 @@ impl TlsConfig {
     }
 
     /// Whether there is a secret, in a file or as a text.
+    #[doc(hidden)]
     pub fn has_secret(&self) -> bool {
         self.secret.is_some() || self.secret_file.is_some()
     }

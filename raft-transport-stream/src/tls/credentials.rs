@@ -112,6 +112,7 @@ impl Credentials {
     }
 
     /// Whether the cluster's secret is among the credentials.
+    #[doc(hidden)]
     pub fn has_secret(&self) -> bool {
         self.config.has_secret()
     }
@@ -125,6 +126,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError::AnotherNode`].
+    #[doc(hidden)]
     pub fn check_node(&self, node: NodeId, cluster: ClusterId) -> Result<(), TlsError> {
         self.check_own(&self.current(), &self.config.names.name(node, cluster))
     }
@@ -295,11 +297,13 @@ impl Credentials {
 
     /// Derives a key for one `purpose` from this node's private key. It stays the same after a
     /// restart.
+    #[doc(hidden)]
     pub fn secret(&self, purpose: &str) -> Vec<u8> {
         self.mac(purpose.as_bytes(), self.current().files.key.secret_der())
     }
 
     /// A message authentication code (HMAC).
+    #[doc(hidden)]
     pub fn mac(&self, key: &[u8], message: &[u8]) -> Vec<u8> {
         let suites = &self.provider.cipher_suites;
         let suite = suites.iter().find_map(rustls::SupportedCipherSuite::tls13);
@@ -323,6 +327,7 @@ impl Credentials {
     }
 
     /// The source of random bytes.
+    #[doc(hidden)]
     pub fn random(&self) -> &'static dyn SecureRandom {
         self.provider.secure_random
     }

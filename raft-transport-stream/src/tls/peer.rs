@@ -39,6 +39,7 @@ impl Credentials {
     }
 
     /// The same as [`Self::client_distrusted`], for a server.
+    #[doc(hidden)]
     pub async fn server_distrusted(self: Arc<Self>, chain: Vec<CertificateDer<'static>>) {
         self.distrusted(&chain, Role::Server).await;
     }

@@ -54,6 +54,7 @@ pub enum Backups {
 
 impl NodeCondition {
     /// Creates a condition with an unknown start time.
+    #[doc(hidden)]
     pub fn new(kind: ConditionKind, text: String) -> Self {
         Self {
             kind,

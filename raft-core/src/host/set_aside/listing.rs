@@ -53,6 +53,7 @@ pub(in crate::host) struct StoredCopies {
 
 impl ReplicaCopy {
     /// Whether `directory` looks like that of a copy.
+    #[doc(hidden)]
     pub fn is_in(directory: &Path) -> bool {
         directory.join(DESCRIPTION).is_file()
     }

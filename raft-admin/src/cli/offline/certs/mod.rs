@@ -34,6 +34,7 @@ use crate::cli::terminal::say;
 
 /// The nodes and operators, and the directory for the files.
 #[derive(Clone, Debug, Args)]
+#[doc(hidden)]
 pub struct CertsOptions {
     /// The cluster's name, as in the configuration of its nodes.
     #[arg(long, required_unless_present = "ca_step")]
@@ -82,6 +83,7 @@ const OF_HOLDERS: [&str; 6] = ["nodes", "operators", "hosts", "renew", "revoke",
 ///
 /// # Errors
 /// [`Failure`] if a file already exists or cannot be written, or if a node would reject it.
+#[doc(hidden)]
 pub fn run(options: &CertsOptions) -> Result<(), Failure> {
     for path in options.write()? {
         say(format_args!("wrote {}", path.display()));
