@@ -362,7 +362,7 @@ fn apply_in_memory<M: StateMachine>(
     if let Some(kept) = kept.or_else(|| machine.last_applied()) {
         return Err(StateMachineError::new(format!(
             "the machine keeps its state itself (through entry {kept}) and would forget its sessions: \
-             implement DurableStateMachine and use Durable::open, or DurableSessions and Sessions::durable"
+             implement DurableStateMachine and use Durable::open"
         )));
     }
     batch.settle(table, &responses)?;

@@ -380,7 +380,7 @@ fn a_machine_that_keeps_its_state_alone_is_rejected() {
     let error = machine
         .apply(&[committed(1, 1, &Request::Open(limits()))])
         .unwrap_err();
-    assert!(error.to_string().contains("Sessions::durable"), "{error}");
+    assert!(error.to_string().contains("Durable::open"), "{error}");
 }
 
 /// A machine whose state outlives it.
