@@ -115,6 +115,7 @@ fn an_update_may_undo_an_update() {
 fn the_rest_of_a_script_can_settle_an_unclear_comment() {
     const DROP: &str = "DROP TABLE a;\n";
     const DELETE: &str = "DELETE FROM a;\n";
+    const WITH_CASCADE: &str = "CREATE TABLE b(n PRIMARY KEY, m REFERENCES b ON DELETE CASCADE);";
 
     for script in [
         // An up marker of the same tool.
@@ -125,7 +126,7 @@ fn the_rest_of_a_script_can_settle_an_unclear_comment() {
         format!("-- Up votes\n{FIRST}-- Down votes\n{SECOND}"),
         format!("-- Votes\n-- up\n{FIRST}-- down\n{SECOND}INSERT OR IGNORE INTO b VALUES (1);"),
         format!("-- Up\n{FIRST}-- Down votes start at zero\nUPDATE a SET n = 0;\n{SECOND}"),
-        format!("-- Up\n{FIRST}-- Down votes\nCREATE TABLE b(n REFERENCES a ON DELETE CASCADE);"),
+        format!("-- Up\n{FIRST}-- Down votes\n{WITH_CASCADE}"),
         // No statement precedes it.
         format!("-- Up: two tables\n-- Down: not supported\n{FIRST}{SECOND}{DELETE}"),
         // The script is written for a tool.
