@@ -248,8 +248,9 @@ pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
 
 /// Whether an archive in `tests/fixtures` has this port as an address of one of its servers.
 pub(crate) fn is_archived_port(port: u16) -> bool {
-    const PORTS: [RangeInclusive<u16>; 8] = [
+    const PORTS: [RangeInclusive<u16>; 9] = [
         7_001..=7_003,
+        13_404..=13_406,
         13_479..=13_479,
         15_530..=15_547,
         16_038..=16_040,

@@ -5,6 +5,7 @@ mod flags;
 mod names;
 mod network;
 mod orders;
+mod profiles;
 #[cfg(feature = "sqlite")]
 mod shop;
 #[cfg(all(feature = "sqlite", unix))]
