@@ -11,6 +11,7 @@ use raft_test_support::{
 };
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 /// The bytes of a backup. The read that finds their end hangs until the sender of `released` is
 /// dropped.
@@ -125,9 +126,16 @@ async fn an_end_that_waits_for_a_transfer_is_dropped_with_its_caller() {
 async fn a_reader_that_hangs_delays_neither_the_deadline_nor_the_next_restore() {
     let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let node = cluster.node(leader);
-    let stalled = Stalled::begin(node, Duration::from_secs(10)).await;
+    let deadline = Duration::from_secs(3);
+    let stalled = Stalled::begin(node, deadline).await;
+    let began = Instant::now();
     let error = succeeds(stalled.call).await.unwrap_err();
     assert_matches!(error, RestoreError::TimedOut { end: None });
+
+    // Without a timer of its own, the call would end when a scheduled comparison wakes the group.
+    let waited = began.elapsed();
+    assert!(waited < 2 * deadline, "{waited:?}");
+
     snapshot_of(node).await;
     restore_own_state(node).await;
 }
