@@ -37,8 +37,9 @@ fn start(meter: &Meter, directory: &Path) -> Vec<u16> {
              listen = '127.0.0.1:{raft}'
              directory = '{id}'
              [raft.tuning]
-             election_timeout = '2s'
-             heartbeat_interval = '600ms'
+             # Heartbeats count too, so some round must fit between two of them, also on a busy machine.
+             election_timeout = '12s'
+             heartbeat_interval = '4s'
              disk_stall_timeout = '60s'
              # A log thread that runs the event loop also writes to sockets, which would count as bytes of the log.
              blocking_sync_timeout = 'off'"
