@@ -18,6 +18,7 @@ slowest=(
   whole_cluster:: simulation::cluster:: simulation::large_state::
   # Thousands of repetitions, or minutes of heartbeats on a paused clock.
   node::healing:: node::schedule:: year:: oracle:: thousands_of_reconnects broken_stores::disk:: round_trips:: corrupt_state::
+  simulation::autopilot:: switching::generated:: order::nodes::generated_ a_query_ends_when_its_result_is_too_large
   # Further runs of a conformance suite on the same backend.
   conformance::hosted:: small_segments::
 )
