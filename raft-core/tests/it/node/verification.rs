@@ -369,9 +369,16 @@ async fn a_new_log_does_not_end_a_finding() {
 
     cluster.disks.insert(1, Disk::default());
     cluster.disks[&1].block_copies();
+    // Without its digest, no later verification can find the member again.
+    cluster
+        .network
+        .lose_when(|it| it.from == id(1) && matches!(it.body, Body::Responses { .. }));
     cluster
         .start_by(1, |it, book| it.builder(1, Flawed(book, Flaw::Records(7))))
         .await;
+    knows_that_first_has_diverged(cluster.members[&1].replica().await).await;
+
+    cluster.network.heal();
     happens(
         &mut events,
         |it| matches!(it, NodeEvent::Verified(found) if found.has_mismatch()),
