@@ -7,7 +7,6 @@ use std::fs;
 use std::num::NonZeroU8;
 
 use axum::Router;
-use raft_backends::{StoreConfig, StoreKind};
 use raft_core::internal::cluster::{BuildId, BuildLedger, EntryKind};
 use raft_core::node::NodeEvent;
 use raft_service::{EntryMeta, Group, IdempotencyKey, Replicated, Service, Shape};
@@ -188,13 +187,7 @@ async fn start<S: Replicated + Default>(nodes: &mut Nodes, id: u64, build: &str)
 
 /// Whether the log of node 1, which must be stopped, has an entry of a verification.
 fn has_verified(nodes: &Nodes) -> bool {
-    let config = StoreConfig::new(StoreKind::Wal, nodes.path("1"));
-    let mut stores = config.open_read_only().unwrap();
-    let entries = stores.read(stores.bounds().range(), usize::MAX).unwrap();
-
-    entries
-        .iter()
-        .any(|entry| matches!(EntryKind::of(entry), EntryKind::Verification(_)))
+    nodes.has_entry("1", |kind| matches!(kind, EntryKind::Verification(_)))
 }
 
 fn key() -> IdempotencyKey {

@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use axum::Router;
-use raft_backends::{StoreKind, register_transport};
+use raft_backends::{StoreConfig, StoreKind, register_transport};
+use raft_core::internal::cluster::EntryKind;
 use raft_service::{Embedded, Failure, Group, Replicated, Service};
 use raft_test_support::PATIENCE;
 use tokio::net::TcpListener;
@@ -70,6 +71,15 @@ impl Nodes {
 
     fn path(&self, name: &str) -> PathBuf {
         self.site.data_directory(1).with_file_name(name)
+    }
+
+    /// Whether the log of a stopped node has an entry of a wanted kind.
+    fn has_entry(&self, node: &str, is_wanted: impl Fn(EntryKind<'_>) -> bool) -> bool {
+        let config = StoreConfig::new(StoreKind::Wal, self.path(node));
+        let mut stores = config.open_read_only().unwrap();
+        let entries = stores.read(stores.bounds().range(), usize::MAX).unwrap();
+
+        entries.iter().any(|entry| is_wanted(EntryKind::of(entry)))
     }
 
     /// Writes the file of a node that does not repair what it fails to read. Nothing listens on its Raft address.

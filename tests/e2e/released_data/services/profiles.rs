@@ -3,7 +3,6 @@
 //! The types here are part of the fixture, so they must not change.
 
 use axum::Router;
-use raft_backends::{StoreConfig, StoreKind};
 use raft_core::internal::cluster::EntryKind;
 use raft_service::{ByName, EntryMeta, Group, Replicated, Service};
 use raft_test_support::PATIENCE;
@@ -71,13 +70,7 @@ async fn send_updates(groups: &[Group<Profiles>]) {
 
 /// Whether the log of this node, which must be stopped, has a part of a first state.
 fn has_first_state(nodes: &Nodes, node: &str) -> bool {
-    let config = StoreConfig::new(StoreKind::Wal, nodes.path(node));
-    let mut stores = config.open_read_only().unwrap();
-    let entries = stores.read(stores.bounds().range(), usize::MAX).unwrap();
-
-    entries
-        .iter()
-        .any(|entry| matches!(EntryKind::of(entry), EntryKind::FirstState(_)))
+    nodes.has_entry(node, |kind| matches!(kind, EntryKind::FirstState(_)))
 }
 
 /// Updates that set the phone number, leave it, and clear it.
