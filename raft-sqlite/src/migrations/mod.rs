@@ -100,12 +100,12 @@ use crate::schema::tables;
 /// | comment | result |
 /// |---|---|
 /// | `-- Migrate: down to one table`, `-- migrate:downgrade`, `-- migrate:down_a` | The script fails. |
-/// | `-- Down` between two statements, where it is not a marker | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
-/// | any other there whose first word is `down` | The same, except after the up marker of a tool, or if both comments are sentences. |
+/// | `-- Down` before a statement, where it is not a marker | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
+/// | a heading between two statements: `-- Down: drop it`, `-- Down - drop it`, `-- Down script`, `-- Migration Down` | The same, except after the up marker of a tool. |
+/// | a sentence there whose first word is `down` | As for a heading, except if the up comment is a sentence too, or if the first part only creates, adds and inserts, and the rest drops and deletes nothing. |
 ///
-/// The last two are mere comments if the statements below them cannot undo those above: the first
-/// part only creates, adds and inserts, and the rest drops and deletes nothing. If the whole script
-/// only creates, adds and inserts, its `-- Down` is a marker only if `-- Up` is its first line.
+/// The last three are mere comments if the whole script only creates, adds and inserts. In such a
+/// script, `-- Down` is a marker only if `-- Up` is its first line.
 ///
 /// If a database has run different lines of a script than these rules select, it keeps its result,
 /// and the status names the lines. The command `check` of a service warns of each such script, and

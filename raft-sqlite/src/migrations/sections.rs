@@ -36,7 +36,8 @@ enum Kind {
     Unclear,
     /// A mere `-- Up` or `-- Down`.
     Plain,
-    /// One of those words with a remark after a colon or in parentheses, as in `-- Down: drop it`.
+    /// A different heading with one of those words, such as `-- Down: drop it`, `-- Down script` or
+    /// `-- Migration Down`.
     Labelled,
     /// Any other comment whose first word is `up` or `down`.
     Prose,
@@ -85,11 +86,13 @@ impl Reading {
                     (None | Some(Kind::Tool), _) | (Some(Kind::Prose), Kind::Prose) => false,
                     (Some(_), _) => true,
                 };
-                let is_between_statements =
-                    !is_preamble(sql) && ends_statement(sql) && has_code(rest);
-                let may_begin_down = || may_undo(sql, rest) && !has_down_marker(rest);
-                return self.is_in_down
-                    || !(may_end_up && is_between_statements && may_begin_down());
+                // Above the first statement, `-- Down: not supported` is a part of the title.
+                let is_title = marker.kind != Kind::Plain && is_preamble(sql);
+                let is_before_statement = !is_title && ends_statement(sql) && has_code(rest);
+                let is_harmless =
+                    || self.only_adds || (marker.kind == Kind::Prose && keeps_additions(sql, rest));
+                let may_begin_down = || !is_harmless() && !has_down_marker(rest);
+                return self.is_in_down || !(may_end_up && is_before_statement && may_begin_down());
             }
             (Kind::Unclear, is_down) => return is_down == self.is_in_down || !has_code(rest),
         }
@@ -171,6 +174,9 @@ fn marker(line: &str) -> Option<Marker> {
         let words = words(&comment);
         let (kind, direction) = match words.as_slice() {
             [direction] | [direction, "migration"] => (Kind::Plain, *direction),
+            [direction, "migration" | "script" | "section", ..] | ["migration", direction] => {
+                (Kind::Labelled, *direction)
+            }
             [direction, ..] if is_label(&comment, direction) => (Kind::Labelled, *direction),
             words => (Kind::Prose, *words.first()?),
         };
@@ -206,7 +212,9 @@ fn marker(line: &str) -> Option<Marker> {
 
 fn is_label(comment: &str, first_word: &str) -> bool {
     let remark = comment.split_once(first_word).map(|(_, remark)| remark);
-    remark.is_some_and(|remark| remark.trim_start().starts_with([':', '(']))
+    remark.is_some_and(|remark| {
+        remark.trim_start().starts_with([':', '(']) || remark.starts_with(" - ")
+    })
 }
 
 fn has_down_marker(text: &str) -> bool {
@@ -242,15 +250,14 @@ fn is_preamble(sql: &str) -> bool {
     })
 }
 
-/// Whether the `rest` of a script could undo its first part. What was only added is undone only by
-/// dropping or deleting it.
-fn may_undo(first: &str, rest: &str) -> bool {
+/// Whether the first part of a script only adds, and the `rest` drops and deletes nothing.
+fn keeps_additions(first: &str, rest: &str) -> bool {
     let removes_nothing = is_each_statement(rest, |statement| match statement {
         // A foreign key or a trigger may have these words.
         ["create", ..] | ["alter", "table", _, "add", ..] => true,
         _ => !statement.contains(&"drop") && !statement.contains(&"delete"),
     });
-    !(only_adds(first) && removes_nothing)
+    only_adds(first) && removes_nothing
 }
 
 fn only_adds(sql: &str) -> bool {
@@ -268,11 +275,24 @@ fn only_adds(sql: &str) -> bool {
     })
 }
 
-/// `fits` gets the tokens in lower case.
+/// `fits` gets the tokens in lower case. A trigger counts as one statement, of which `fits` gets the
+/// part before the first semicolon.
 fn is_each_statement(sql: &str, fits: impl Fn(&[&str]) -> bool) -> bool {
     let text = sql.replace(BYTE_ORDER_MARK, "").to_ascii_lowercase();
     let tokens = Vec::from_iter(calls::tokens(&text).map(|(_, token)| token));
-    tokens.split(|token| *token == ";").all(fits)
+
+    let mut is_in_trigger = false;
+    tokens.split(|token| *token == ";").all(|statement| {
+        if is_in_trigger {
+            is_in_trigger = statement != ["end"];
+            return true;
+        }
+        is_in_trigger = matches!(
+            statement,
+            ["create", "trigger", ..] | ["create", "temp" | "temporary", "trigger", ..]
+        );
+        fits(statement)
+    })
 }
 
 fn is_space(character: char) -> bool {

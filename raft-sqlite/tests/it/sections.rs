@@ -93,6 +93,10 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         ("-- Up: users", "-- Down: drop the table"),
         ("-- migrate:up", "-- Down"),
         ("-- Up", "-- Down section"),
+        ("-- Up script", "-- Down script"),
+        ("-- Up migration: add a", "-- Down migration: revert"),
+        ("-- UP - create a", "-- DOWN - drop a"),
+        ("-- Migration Up", "-- Migration Down"),
         ("-- migrate:up", "-- migrate:down_a"),
         ("-- migrate:up", "-- Migrate: down to one table"),
         ("-- +goose Up", "-- Migrate: down script"),
@@ -105,10 +109,28 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
 }
 
 #[test]
-fn an_update_may_undo_an_update() {
-    let script = "-- Up\nUPDATE a SET n = n * 100;\n-- Down section\nUPDATE a SET n = n / 100;";
-    let reason = migrated(script, 2).err().unwrap();
-    assert!(reason.contains("line 3 may or may not"), "{reason}");
+fn a_down_section_may_undo_without_a_drop_or_follow_an_empty_one() {
+    for script in [
+        "-- Up\nUPDATE a SET n = n * 100;\n-- Down again\nUPDATE a SET n = n / 100;",
+        "-- Up: add a\nCREATE TABLE a(n);\n-- Down\nALTER TABLE a RENAME TO b;",
+        "-- Up\nINSERT INTO a VALUES (1);\n-- Down: reset it\nUPDATE a SET n = 0;",
+        "-- Up: nothing to do\n\n-- Down\nDROP TABLE a;",
+    ] {
+        let reason = migrated(script, 2).err().expect(script);
+        assert!(reason.contains("line 3 may or may not"), "{reason}");
+    }
+}
+
+#[test]
+fn the_statements_of_a_trigger_undo_nothing() {
+    const TRIGGER: &str =
+        "CREATE TRIGGER t AFTER INSERT ON a BEGIN\nUPDATE a SET n = 1;\nDELETE FROM a;\nEND;\n";
+
+    for (rest, tables) in [("", "a,b"), ("DROP TABLE a;", "a")] {
+        let script = format!("-- Votes\n-- up\n{FIRST}{TRIGGER}-- down\n{SECOND}{rest}");
+        let member = migrated(&script, 2).expect(&script);
+        assert_eq!(member.text(TABLES), tables, "{script}");
+    }
 }
 
 #[test]
@@ -133,6 +155,7 @@ fn the_rest_of_a_script_can_settle_an_unclear_comment() {
         format!("-- +migrate Up\n{FIRST}{SECOND}-- Down-sample the old rows\n{DELETE}"),
         // Both are sentences.
         format!("-- Up to 3 retries\n{FIRST}{SECOND}-- down to zero for old rows\n{DELETE}"),
+        format!("-- Up-to-date rows\n{FIRST}{SECOND}-- Down-sample the old rows\n{DELETE}"),
         // A down marker follows.
         format!("-- Up\n{FIRST}-- Down votes\n{SECOND}-- Down\n{DROP}"),
         // No statement follows.
