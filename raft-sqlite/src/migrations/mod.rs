@@ -101,8 +101,11 @@ use crate::schema::tables;
 /// |---|---|
 /// | `-- Migrate: down to one table`, `-- migrate:downgrade`, `-- migrate:down_a` | The script fails. |
 /// | `-- Down` before a statement, where it is not a marker | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
-/// | a heading between two statements: `-- Down: drop it`, `-- Down - drop it`, `-- Down script`, `-- Migration Down` | The same, except after the up marker of a tool. |
+/// | a heading between two statements, such as `-- Down: drop it` or `-- Migration Down` | The same, except after the up marker of a tool. |
 /// | a sentence there whose first word is `down` | As for a heading, except if the up comment is a sentence too, or if the first part only creates, adds and inserts, and the rest drops and deletes nothing. |
+///
+/// A heading begins with the direction and a colon, a parenthesis or a dash. Or its first two words
+/// are the direction and one of `migrate`, `migration`, `migrations`, `script`, `section` and `sql`.
 ///
 /// The last three are mere comments if the whole script only creates, adds and inserts. In such a
 /// script, `-- Down` is a marker only if `-- Up` is its first line.

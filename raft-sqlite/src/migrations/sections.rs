@@ -9,6 +9,16 @@ use crate::schema::calls;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
+/// The words that make a heading of a comment in which they stand beside its direction.
+const HEADING_WORDS: [&str; 6] = [
+    "migrate",
+    "migration",
+    "migrations",
+    "script",
+    "section",
+    "sql",
+];
+
 /// The part of a script that migrates up.
 pub(super) struct Up {
     /// Whether each line of the script belongs to it.
@@ -174,7 +184,9 @@ fn marker(line: &str) -> Option<Marker> {
         let words = words(&comment);
         let (kind, direction) = match words.as_slice() {
             [direction] | [direction, "migration"] => (Kind::Plain, *direction),
-            [direction, "migration" | "script" | "section", ..] | ["migration", direction] => {
+            [direction @ ("up" | "down"), word, ..] | [word, direction, ..]
+                if HEADING_WORDS.contains(word) =>
+            {
                 (Kind::Labelled, *direction)
             }
             [direction, ..] if is_label(&comment, direction) => (Kind::Labelled, *direction),
@@ -213,7 +225,7 @@ fn marker(line: &str) -> Option<Marker> {
 fn is_label(comment: &str, first_word: &str) -> bool {
     let remark = comment.split_once(first_word).map(|(_, remark)| remark);
     remark.is_some_and(|remark| {
-        remark.trim_start().starts_with([':', '(']) || remark.starts_with(" - ")
+        remark.trim_start().starts_with([':', '(', '–', '—']) || remark.starts_with(" - ")
     })
 }
 
