@@ -11,6 +11,7 @@ mod names;
 pub(crate) mod schemas;
 mod script;
 mod sections;
+mod statements;
 pub(crate) mod timeline;
 pub(crate) mod tools;
 

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::checksum::Checksum;
 use super::names::number_of;
+use super::statements::is_each_statement;
 use super::{misreading, sections};
 use crate::error::{Error, Rejection};
-use crate::schema::calls;
 
 /// A script, as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,23 +69,15 @@ impl Script {
     /// Whether it only adds to the schema, and replaces views, indexes and triggers. A second run
     /// then harms no row.
     pub(crate) fn keeps_rows(&self) -> bool {
-        let text = self.sql.to_ascii_lowercase();
-        let tokens: Vec<_> = calls::tokens(&text).map(|(_, token)| token).collect();
-        let mut is_in_trigger = false;
-
-        for statement in tokens.split(|token| *token == ";") {
-            match statement {
-                ["end"] => is_in_trigger = false,
-                _ if is_in_trigger => {}
-                ["create", "trigger", ..] => is_in_trigger = true,
-                []
-                | ["create" | "begin" | "commit", ..]
-                | ["drop", "view" | "index" | "trigger", ..]
-                | ["alter", "table", _, "add", ..] => {}
-                _ => return false,
-            }
-        }
-        true
+        is_each_statement(&self.sql, |statement| {
+            matches!(
+                statement,
+                [] | ["end"]
+                    | ["create" | "begin" | "commit", ..]
+                    | ["drop", "view" | "index" | "trigger", ..]
+                    | ["alter", "table", _, "add", ..]
+            )
+        })
     }
 
     /// The part that the history records.

@@ -5,9 +5,8 @@
 //! comment that may or may not be a marker makes the script fail, unless the rest of the script
 //! settles it.
 
+use super::statements::{BYTE_ORDER_MARK, is_each_statement};
 use crate::schema::calls;
-
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The words that make a heading of a comment in which they stand beside its direction.
 const HEADING_WORDS: [&str; 6] = [
@@ -284,26 +283,6 @@ fn only_adds(sql: &str) -> bool {
             !rest.contains(&"update")
         }
         _ => false,
-    })
-}
-
-/// `fits` gets the tokens in lower case. A trigger counts as one statement, of which `fits` gets the
-/// part before the first semicolon.
-fn is_each_statement(sql: &str, fits: impl Fn(&[&str]) -> bool) -> bool {
-    let text = sql.replace(BYTE_ORDER_MARK, "").to_ascii_lowercase();
-    let tokens = Vec::from_iter(calls::tokens(&text).map(|(_, token)| token));
-
-    let mut is_in_trigger = false;
-    tokens.split(|token| *token == ";").all(|statement| {
-        if is_in_trigger {
-            is_in_trigger = statement != ["end"];
-            return true;
-        }
-        is_in_trigger = matches!(
-            statement,
-            ["create", "trigger", ..] | ["create", "temp" | "temporary", "trigger", ..]
-        );
-        fits(statement)
     })
 }
 

@@ -210,8 +210,11 @@ fn a_correction_with_the_name_of_a_withdrawn_script_runs_if_it_harms_no_row() {
     let (wrong, right) = (trigger(CENTS), trigger(FEE));
     let touch = ("4_touch.sql", "UPDATE prices SET amount = amount");
 
-    let mut shop = Shop::with(folder(&[("2_fee.sql", &wrong)]));
-    assert_eq!(shop.price(folder(&[("3_fee.sql", &right), touch])), Ok(6));
+    for byte_order_mark in ["", "\u{feff}"] {
+        let saved = format!("{byte_order_mark}{right}");
+        let mut shop = Shop::with(folder(&[("2_fee.sql", &wrong)]));
+        assert_eq!(shop.price(folder(&[("3_fee.sql", &saved), touch])), Ok(6));
+    }
 
     // The former program must not bring the wrong one back.
     let mut shop = Shop::with(folder(&[("3_fee.sql", &right)]));
