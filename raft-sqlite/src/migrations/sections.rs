@@ -183,6 +183,10 @@ fn marker(line: &str) -> Option<Marker> {
         let words = words(&comment);
         let (kind, direction) = match words.as_slice() {
             [direction] | [direction, "migration"] => (Kind::Plain, *direction),
+            // The verb of a sentence with an object, as in `-- Migrate down votes`.
+            ["migrate", direction, next, ..] if *next != "to" && !is_label(&comment, direction) => {
+                return None;
+            }
             [direction @ ("up" | "down"), word, ..] | [word, direction, ..]
                 if HEADING_WORDS.contains(word) =>
             {
@@ -221,11 +225,18 @@ fn marker(line: &str) -> Option<Marker> {
     Some(Marker { kind, is_down })
 }
 
-fn is_label(comment: &str, first_word: &str) -> bool {
-    let remark = comment.split_once(first_word).map(|(_, remark)| remark);
-    remark.is_some_and(|remark| {
-        remark.trim_start().starts_with([':', '(', '–', '—']) || remark.starts_with(" - ")
-    })
+/// Whether punctuation separates the direction from a remark.
+fn is_label(comment: &str, direction: &str) -> bool {
+    let Some((_, remark)) = comment.split_once(direction) else {
+        return false;
+    };
+    let remark = remark.trim_start();
+
+    match remark.strip_prefix('-') {
+        // In `Down-sample` and `Down -1` it is not a dash.
+        Some(rest) => !rest.starts_with(char::is_alphanumeric),
+        None => remark.starts_with([':', '(', '–', '—']),
+    }
 }
 
 fn has_down_marker(text: &str) -> bool {
