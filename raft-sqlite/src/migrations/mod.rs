@@ -107,7 +107,6 @@ use crate::schema::tables;
 ///
 /// A heading begins with the direction and a colon, a parenthesis or a dash. Or its first two words
 /// are the direction and one of `migrate`, `migration`, `migrations`, `script`, `section` and `sql`.
-/// `-- Migrate down votes`, in which a word other than `to` follows the direction, is a mere comment.
 ///
 /// The last three are mere comments if the whole script only creates, adds and inserts. In such a
 /// script, `-- Down` is a marker only if `-- Up` is its first line.

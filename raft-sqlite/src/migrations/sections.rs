@@ -183,10 +183,6 @@ fn marker(line: &str) -> Option<Marker> {
         let words = words(&comment);
         let (kind, direction) = match words.as_slice() {
             [direction] | [direction, "migration"] => (Kind::Plain, *direction),
-            // The verb of a sentence with an object, as in `-- Migrate down votes`.
-            ["migrate", direction, next, ..] if *next != "to" && !is_label(&comment, direction) => {
-                return None;
-            }
             [direction @ ("up" | "down"), word, ..] | [word, direction, ..]
                 if HEADING_WORDS.contains(word) =>
             {

@@ -104,6 +104,8 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         ("-- Migrate Up", "-- Migrate Down"),
         ("-- Migrate up: create a", "-- Migrate down: drop a"),
         ("-- Migrate up to version 2", "-- Migrate down to version 1"),
+        ("-- Migrate up now", "-- Migrate down now"),
+        ("-- Migrate Up script", "-- Migrate Down script"),
         ("-- Migration Up: create a", "-- Migration Down: drop a"),
         ("-- migrate:up", "-- migrate:down_a"),
         ("-- migrate:up", "-- Migrate: down to one table"),
@@ -165,9 +167,6 @@ fn the_rest_of_a_script_can_settle_an_unclear_comment() {
         format!("-- Up to 3 retries\n{FIRST}{SECOND}-- down to zero for old rows\n{DELETE}"),
         format!("-- Up-to-date rows\n{FIRST}{SECOND}-- Down-sample the old rows\n{DELETE}"),
         format!("-- Up +1\n{FIRST}{SECOND}-- Down -1\n{DELETE}"),
-        // The direction belongs to the object of a verb.
-        format!("-- Migrate up votes\n{FIRST}{SECOND}-- Migrate down votes\n{DELETE}"),
-        format!("-- Up\n{FIRST}{SECOND}-- Migrate down-votes\n{DELETE}"),
         // A down marker follows.
         format!("-- Up\n{FIRST}-- Down votes\n{SECOND}-- Down\n{DROP}"),
         // No statement follows.
