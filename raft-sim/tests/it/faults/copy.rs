@@ -191,6 +191,9 @@ fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
     cargo.args(["--package", "raft-cluster", "--package", "raft-admin"]);
     cargo.args(["--package", "raft-test-backends"]);
     cargo.args(["--lib", "--test", "it", "--test", "wal"]);
+    // These programs run hundreds of times, so optimising them pays. The scripts' wrapper would prevent it.
+    cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    cargo.args(["--config", "profile.test.package.raft-cluster.opt-level=2"]);
     let output = cargo.output().expect("cargo can be run");
     assert!(
         output.status.success(),
