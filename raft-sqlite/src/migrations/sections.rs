@@ -5,7 +5,7 @@
 //! comment that may or may not be a marker makes the script fail, unless the rest of the script
 //! settles it.
 
-use super::statements::{BYTE_ORDER_MARK, is_each_statement};
+use super::statements::{BYTE_ORDER_MARK, ends_statement, is_each_statement};
 use crate::schema::calls;
 
 /// The words that make a heading of a comment in which they stand beside its direction.
@@ -250,11 +250,6 @@ fn words(text: &str) -> Vec<&str> {
 fn ends_between_tokens(sql: &str) -> bool {
     let continued = format!("{sql};");
     calls::tokens(&continued).last() == Some((sql.len(), ";"))
-}
-
-fn ends_statement(sql: &str) -> bool {
-    let last = calls::tokens(sql).last();
-    last.is_none_or(|(_, token)| token == ";")
 }
 
 fn has_code(sql: &str) -> bool {

@@ -8,7 +8,7 @@ pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Whether `fits` accepts the tokens of every statement, which it gets in lower case. A trigger
 /// counts as one statement, of which `fits` gets the part before the first semicolon.
 pub(super) fn is_each_statement(sql: &str, fits: impl Fn(&[&str]) -> bool) -> bool {
-    let text = sql.replace(BYTE_ORDER_MARK, "").to_ascii_lowercase();
+    let text = normalised(sql);
     let tokens = Vec::from_iter(calls::tokens(&text).map(|(_, token)| token));
 
     let mut is_in_trigger = false;
@@ -23,4 +23,15 @@ pub(super) fn is_each_statement(sql: &str, fits: impl Fn(&[&str]) -> bool) -> bo
         );
         fits(statement)
     })
+}
+
+/// Whether the text is empty or ends with a semicolon, apart from comments.
+pub(super) fn ends_statement(sql: &str) -> bool {
+    let text = normalised(sql);
+    let last = calls::tokens(&text).last();
+    last.is_none_or(|(_, token)| token == ";")
+}
+
+fn normalised(sql: &str) -> String {
+    sql.replace(BYTE_ORDER_MARK, "").to_ascii_lowercase()
 }

@@ -13,7 +13,20 @@ fn around(text: &str) -> String {
     format!("{FIRST}{text}\n{SECOND}")
 }
 
+/// Also asserts that the script has the same result if an editor on Windows has saved it.
 fn migrated(script: &str, format: u16) -> Result<Member, String> {
+    const SCHEMA: &str = "SELECT group_concat(name) FROM sqlite_schema";
+
+    let saved = format!("\u{feff}{}", script.replace('\n', "\r\n"));
+    let [clean, saved] = [script, &saved].map(|text| run(text, format));
+
+    let [expected, found] =
+        [&clean, &saved].map(|result| result.as_ref().map(|member| member.text(SCHEMA)));
+    assert_eq!(found, expected, "with a byte order mark and CRLF: {script}");
+    clean
+}
+
+fn run(script: &str, format: u16) -> Result<Member, String> {
     let mut log = Log::new();
     log.format = format;
 
