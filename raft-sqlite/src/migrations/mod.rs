@@ -105,8 +105,9 @@ use crate::schema::tables;
 /// | a heading between two statements, such as `-- Down: drop it` or `-- Migration Down` | The same, except after the up marker of a tool. |
 /// | a sentence there whose first word is `down` | As for a heading, except if the up comment is a sentence too, or if the first part only creates, adds and inserts, and the rest drops and deletes nothing. |
 ///
-/// A heading begins with the direction and a colon, a parenthesis or a dash. Or its first two words
-/// are the direction and one of `migrate`, `migration`, `migrations`, `script`, `section` and `sql`.
+/// A heading begins with the direction and a colon, a parenthesis, a dash or `->`. Or its first two
+/// words are the direction and one of `migrate`, `migration`, `migrations`, `script`, `section` and
+/// `sql`. The hyphen in `Down-sample` and the minus sign in `Down -1` are not dashes.
 ///
 /// The last three are mere comments if the whole script only creates, adds and inserts. In such a
 /// script, `-- Down` is a marker only if `-- Up` is its first line.

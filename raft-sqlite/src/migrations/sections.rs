@@ -226,11 +226,13 @@ fn is_label(comment: &str, direction: &str) -> bool {
     let Some((_, remark)) = comment.split_once(direction) else {
         return false;
     };
+    let is_joined = remark.starts_with('-');
     let remark = remark.trim_start();
 
     match remark.strip_prefix('-') {
-        // In `Down-sample` and `Down -1` it is not a dash.
-        Some(rest) => !rest.starts_with(char::is_alphanumeric),
+        // `Down-sample` has a hyphen, and `Down -1` a minus sign.
+        Some(rest) if is_joined => !rest.starts_with(char::is_alphanumeric),
+        Some(rest) => !rest.starts_with(char::is_numeric),
         None => remark.starts_with([':', '(', '–', '—']),
     }
 }

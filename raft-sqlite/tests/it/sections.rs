@@ -113,6 +113,8 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         ("-- Up -- create a", "-- Down -- drop a"),
         ("-- Up  - create a", "-- Down  - drop a"),
         ("-- Up- create a", "-- Down- drop a"),
+        ("-- Up -create a", "-- Down -drop a"),
+        ("-- Up -> create a", "-- Down -> drop a"),
         ("-- Up SQL", "-- Down SQL"),
         ("-- Migrate Up", "-- Migrate Down"),
         ("-- Migrate up: create a", "-- Migrate down: drop a"),
