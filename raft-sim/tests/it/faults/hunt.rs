@@ -23,6 +23,9 @@ use super::outcome::Ended;
 /// minutes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// The variable that names the active mutation.
+const PLANTED: &str = "PLANTED_FAULT";
+
 /// The result of a finder without any mutation. Many mutations share a finder, which then runs
 /// once.
 type Baseline = OnceLock<Result<(), String>>;
@@ -76,10 +79,26 @@ fn try_one(
     finder: &Finder,
     baseline: &Baseline,
 ) -> Result<String, String> {
+    // The few seeds of the gate find most mutations, and all seeds of one test take minutes.
+    if let Finder::Cluster(filter) = finder {
+        let mutated = ended(cluster(copy, filter).env(PLANTED, name), TEST_TIMEOUT)?;
+        if !mutated.status.success() {
+            return mutated
+                .finding(|_| ended(&mut cluster(copy, filter), TEST_TIMEOUT)?.passed())
+                .map_err(|problem| format!("{finder:?}: {problem}"));
+        }
+    }
+
     // A test that always fails proves nothing.
     let without_mutation = |seed| match (finder, seed) {
         (Finder::Seeds(_) | Finder::HostSeeds(_) | Finder::DurableHostSeeds(_), Some(seed)) => {
             ended(&mut seeds(copy, finder, seed..seed + 1), TEST_TIMEOUT)?.passed()
+        }
+        (Finder::Cluster(filter), Some(seed)) => {
+            let mut command = cluster(copy, filter);
+            command.env("RAFT_LONG", "1");
+            command.env("HEALTH_SEEDS", format!("{seed}..{}", seed + 1));
+            ended(&mut command, TEST_TIMEOUT)?.passed()
         }
         _ => baseline
             .get_or_init(|| run(copy, finder, None)?.passed())
@@ -132,8 +151,8 @@ fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, St
             command
         }
         Finder::Cluster(filter) => {
-            let mut command = copy.test("internal/cluster", "raft_cluster");
-            command.arg(filter).env("RAFT_LONG", "1");
+            let mut command = cluster(copy, filter);
+            command.env("RAFT_LONG", "1");
             command
         }
         Finder::Wal(name) => {
@@ -143,9 +162,15 @@ fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, St
         }
     };
     if let Some(mutation) = mutation {
-        command.env("PLANTED_FAULT", mutation);
+        command.env(PLANTED, mutation);
     }
     ended(&mut command, TEST_TIMEOUT)
+}
+
+fn cluster(copy: &Copy, filter: &str) -> Command {
+    let mut command = copy.test("internal/cluster", "raft_cluster");
+    command.arg(filter).env_remove("RAFT_LONG");
+    command
 }
 
 fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {

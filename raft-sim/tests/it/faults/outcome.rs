@@ -31,8 +31,9 @@ impl Ended {
         let reason = self.reason()?;
 
         let seed = reason
+            .trim_start_matches("with ")
             .strip_prefix("seed ")
-            .and_then(|rest| rest.split_once(' '))
+            .and_then(|rest| rest.split_once([' ', ',', ':']))
             .and_then(|(seed, _)| seed.parse().ok());
         without_mutation(seed).map_err(|problem| format!("without any fault, too: {problem}"))?;
 
@@ -160,7 +161,12 @@ mod tests {
     #[test]
     fn the_run_without_the_fault_gets_the_seed_that_has_failed() {
         let violation = format!("{PANIC}seed 17 fails after 3 s: two leaders");
-        for (output, expected) in [(violation.as_str(), Some(17)), (PANIC, None)] {
+        let of_cluster = "thread 'moves' panicked at mod.rs:63:13:\nwith seed 8, the move waits";
+        for (output, expected) in [
+            (violation.as_str(), Some(17)),
+            (of_cluster, Some(8)),
+            (PANIC, None),
+        ] {
             let mut repeated = None;
             let finding = exited(TEST_FAILED, output).finding(|seed| {
                 repeated = Some(seed);
