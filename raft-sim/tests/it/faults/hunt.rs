@@ -19,9 +19,9 @@ use super::copy::Copy;
 use super::mutation::{Finder, Mutation};
 use super::outcome::Ended;
 
-/// A test that runs for this long hangs, and has not found its mutation. The longest take a few
-/// minutes.
-const TEST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// A test that runs for this long hangs, and has not found its mutation. The longest takes about
+/// 15 minutes on a fast, idle core, and several times that on a slow or busy one.
+const TEST_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// The variable that names the active mutation.
 const PLANTED: &str = "PLANTED_FAULT";
